@@ -39,7 +39,7 @@ pub(super) fn grant(
         return Err(invalid("is not an object".to_owned()).into());
     }
     let claim =
-        Claim::deserialize(claim).map_err(|error| invalid(format!("is invalid: {error}")))?;
+        Claim::deserialize(&*claim).map_err(|error| invalid(format!("is invalid: {error}")))?;
     let rights = Rights::parse(&claim.allow.unwrap_or_default()).map_err(invalid)?;
     if rights.contains(Rights::JOINED) {
         return Err(invalid("cannot allow `joined`".to_owned()).into());

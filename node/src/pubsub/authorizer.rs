@@ -16,6 +16,7 @@ use roomcast_engine::CloseReason;
 use roomcast_platform::edge;
 use roomcast_platform::files::Watched;
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::memory::Reservation;
 use roomcast_types::ids::SocketId;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -81,6 +82,7 @@ struct CachedGrants {
     permissions: Arc<Permissions>,
     claims: Option<Arc<Claims>>,
     grants: Arc<Grants>,
+    _memory: Arc<Reservation>,
 }
 
 /// The task that updates a socket when its next room token expires. It ends with the connection.
@@ -206,6 +208,16 @@ impl Authorizer {
         }
     }
 
+    #[cfg(test)]
+    pub(super) fn tracked_sockets(&self) -> Vec<Socket> {
+        let tracked = self.tracked.lock();
+        tracked
+            .sockets
+            .values()
+            .filter_map(WeakSocket::upgrade)
+            .collect()
+    }
+
     pub(super) fn untrack(&self, socket: &Socket) {
         self.tracked.lock().sockets.remove(&socket.connection_id());
     }
@@ -231,7 +243,7 @@ impl Authorizer {
         if !is_covered && !permissions.lists(socket.namespace()) {
             return None;
         }
-        let claims = socket.claims();
+        let claims = socket.shared_claims();
         let is_same = |cached: &CachedGrants| {
             let same_claims = match (&cached.claims, &claims) {
                 (Some(cached), Some(claims)) => Arc::ptr_eq(cached, claims),
@@ -245,7 +257,9 @@ impl Authorizer {
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
         // A socket that the file no longer covers has no rights.
         let grants = Arc::new(grants.ok().flatten().unwrap_or_else(Grants::void));
+        let pool = &socket.local.session.account().memory().connections;
         let granted = CachedGrants {
+            _memory: Arc::new(pool.charge(socket.namespace(), grants.bytes())),
             permissions,
             claims,
             grants: Arc::clone(&grants),

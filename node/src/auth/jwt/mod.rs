@@ -1,5 +1,6 @@
 //! Parses, validates and signs JSON Web Tokens (RFC 7519).
 //!
+//! - `claims`: the payload of a token.
 //! - `keys`: the sets of keys that verify tokens.
 //! - `jwks`: parses JSON Web Key Sets.
 //! - `pem`: parses PEM-encoded public keys.
@@ -13,6 +14,7 @@
 //! The crate `jsonwebtoken` lacks ES512 (as of version 12), so it serves only as the reference of
 //! `tests::differential`.
 
+mod claims;
 mod crypto;
 pub(crate) mod id;
 mod jwks;
@@ -26,6 +28,8 @@ mod tests;
 use std::sync::Arc;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+pub use claims::Claims;
+pub(crate) use claims::items;
 use crypto::Algorithm;
 pub(crate) use keys::{Keys, secret_lines};
 use ring::hmac;
@@ -175,7 +179,7 @@ impl<'a> UnverifiedToken<'a> {
 
     /// Takes the user's identity from this claim instead of `sub`.
     pub(crate) fn identified_by(self, identity_claim: &'a str) -> Self {
-        let claims = Claims::identified_by(self.claims.all, identity_claim);
+        let claims = self.claims.with_identity(identity_claim);
         Self {
             identity_claim,
             claims,
@@ -233,7 +237,7 @@ impl<'a> UnverifiedToken<'a> {
         if let Ok(signature) = BASE64_URL_SAFE_NO_PAD.decode(self.signature)
             && let Some(key) =
                 candidates.find(|key| key.material.verifies(self.algorithm, message, &signature))
-            && let Some(verified) = VerifiedToken::read(self.claims.clone(), key.fingerprint)
+            && let Some(verified) = VerifiedToken::read(&self.claims, key.fingerprint)
         {
             return SignatureCheck::Valid(verified);
         }
@@ -245,15 +249,15 @@ impl<'a> UnverifiedToken<'a> {
 }
 
 impl VerifiedToken {
-    fn read(claims: Claims, signer: u64) -> Option<Self> {
-        let times = Times::read(&claims).ok()?;
+    fn read(claims: &Claims, signer: u64) -> Option<Self> {
+        let times = Times::read(claims).ok()?;
         let id = claims.all().get("jti").and_then(id::read);
         Some(Self {
             expires_s: times.expires_s,
             issued_s: times.issued_s,
             id,
             signer: Some(signer),
-            claims: Arc::new(claims),
+            claims: Arc::new(claims.compact()),
         })
     }
 
@@ -266,82 +270,6 @@ impl VerifiedToken {
         }
         .check(now_s)
     }
-}
-
-/// The claims of a verified token.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Claims {
-    all: Map<String, Value>,
-    identity: Option<String>,
-}
-
-impl Claims {
-    /// Wraps the payload of a token whose `sub` claim identifies its user.
-    #[must_use]
-    pub fn new(all: Map<String, Value>) -> Self {
-        Self::identified_by(all, SUBJECT)
-    }
-
-    /// Wraps the payload of a token whose user is identified by the claim `name`.
-    pub(crate) fn identified_by(all: Map<String, Value>, name: &str) -> Self {
-        let identity = find_claim(&all, name).and_then(id::read);
-        Self { all, identity }
-    }
-
-    /// Returns all claims.
-    #[must_use]
-    pub fn all(&self) -> &Map<String, Value> {
-        &self.all
-    }
-
-    /// Returns the identity of the token's user: the `sub` claim, or the claim that the setting
-    /// `jwt_identity_claim` names. An integer is returned in decimal.
-    #[must_use]
-    pub fn subject(&self) -> Option<&str> {
-        self.identity.as_deref()
-    }
-
-    /// Returns a claim by name.
-    ///
-    /// An exact match takes precedence, because providers use dots and slashes in claim names.
-    /// Otherwise dots select nested fields, as in `realm_access.roles`.
-    #[must_use]
-    pub fn get(&self, name: &str) -> Option<&Value> {
-        find_claim(&self.all, name)
-    }
-
-    /// Returns a claim as strings: one for a string or a number, and one per item for a list. Other
-    /// values are skipped.
-    #[must_use]
-    pub fn texts(&self, name: &str) -> Vec<String> {
-        self.items(name).iter().filter_map(id::name).collect()
-    }
-
-    /// Returns the items of a list claim, or else the claim itself.
-    pub(crate) fn items(&self, name: &str) -> &[Value] {
-        match self.get(name) {
-            Some(Value::Array(items)) => items,
-            Some(value) => std::slice::from_ref(value),
-            None => &[],
-        }
-    }
-
-    /// Returns a claim unless it is `null`, which many serializers write for an unset field.
-    pub(crate) fn given(&self, name: &str) -> Option<&Value> {
-        self.get(name).filter(|value| !value.is_null())
-    }
-}
-
-fn find_claim<'a>(object: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
-    if let Some(value) = object.get(name) {
-        return Some(value);
-    }
-    let dots = name.match_indices('.');
-    let mut nested = dots.filter_map(|(at, _)| {
-        let inner = object.get(name.get(..at)?)?.as_object()?;
-        find_claim(inner, name.get(at + 1..)?)
-    });
-    nested.next()
 }
 
 /// The allowed clock skew between the issuer and this server, in seconds.
@@ -401,7 +329,7 @@ impl Times {
         for name in ["iss", "jti"] {
             if claims
                 .given(name)
-                .is_some_and(|claim| id::read(claim).is_none())
+                .is_some_and(|claim| id::read(&claim).is_none())
             {
                 return Err(InvalidToken::invalid(format!(
                     "its `{name}` is not a string or a 64-bit integer"

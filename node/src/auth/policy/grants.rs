@@ -75,6 +75,17 @@ impl Grants {
         }
     }
 
+    /// The memory that grows with the values of the claims.
+    pub(crate) fn bytes(&self) -> usize {
+        // The nodes of a map are at least half full.
+        let entry_bytes = 2 * size_of::<(String, Grant)>();
+        let names = self.rooms.keys().chain(self.prefixes.keys());
+        names
+            .chain(&self.ignored)
+            .map(|name| entry_bytes + name.len())
+            .sum()
+    }
+
     /// Applies `rules` to a client. `all` has every rule of the namespace.
     pub(super) fn of(rules: &[Rule], all: &[&Rule], claims: &Claims) -> Result<Self, TooMany> {
         let mut grants = Self::default();
@@ -84,11 +95,8 @@ impl Grants {
         {
             grants.add(rule, all, claims)?;
         }
-        let own = claims
-            .all()
-            .get(ROOMS_CLAIM)
-            .and_then(serde_json::Value::as_object);
-        for (name, words) in own.into_iter().flatten() {
+        let own = claims.find(ROOMS_CLAIM).unwrap_or_default();
+        for (name, words) in own.as_object().into_iter().flatten() {
             if grants.len() >= limits::GRANTED_ROOMS_MAX {
                 return Err(TooMany);
             }

@@ -7,7 +7,7 @@ use roomcast_types::rights::Rights;
 use serde_json::Value;
 
 use super::pattern::Pattern;
-use crate::auth::jwt::Claims;
+use crate::auth::jwt::{self, Claims};
 
 /// Only the server emits events whose names begin with this.
 const RESERVED_PREFIX: &str = "roomcast:";
@@ -72,11 +72,13 @@ impl Conditions {
     /// Returns the first condition that does not hold.
     pub(super) fn unmet(&self, claims: &Claims) -> Option<&Condition> {
         self.0.iter().find(|Condition { claim, values }| {
-            let mut texts = claims.texts(claim);
-            let flags = claims.items(claim).iter().filter_map(Value::as_bool);
+            let value = claims.find(claim).unwrap_or_default();
+            let items = jwt::items(&value);
+            let mut texts: Vec<_> = items.iter().filter_map(jwt::id::name).collect();
+            let flags = items.iter().filter_map(Value::as_bool);
             texts.extend(flags.map(|flag| flag.to_string()));
             if SCOPE_CLAIMS.contains(&claim.as_str())
-                && let Some(Value::String(scopes)) = claims.get(claim)
+                && let Value::String(scopes) = &*value
             {
                 texts.extend(scopes.split(' ').map(str::to_owned));
             }

@@ -83,7 +83,7 @@ impl From<InvalidToken> for VerifyError {
 }
 
 impl TokenVerifier {
-    /// Shrinks the cache for a node with little memory. Parsed claims are larger than their token.
+    /// Shrinks the cache for a node with little memory.
     pub(crate) fn fit_cache_to(&self, memory_limit: u64) {
         let bytes = (memory_limit / 128).min(CACHE_BYTES_MAX as u64);
         self.cache.0.lock().bytes_max = bytes as usize;
@@ -180,7 +180,8 @@ impl TokenVerifier {
         if self.secrets.as_ref().is_some_and(is_in) {
             return false;
         }
-        match self.provider(token.claims.get("iss").and_then(Value::as_str)) {
+        let issuer = token.claims.find("iss");
+        match self.provider(issuer.as_deref().and_then(Value::as_str)) {
             Some(provider) => !provider.may_have_key(signer),
             None => !self.public.as_ref().is_some_and(is_in),
         }
@@ -207,7 +208,8 @@ impl TokenVerifier {
         }
         let verified = Arc::new(verified);
         let entry = (Arc::clone(&verified), Arc::downgrade(&keys));
-        self.cache.insert(digest, text.len(), entry, now_s);
+        let bytes = CACHE_ENTRY_BYTES + verified.claims.bytes();
+        self.cache.insert(digest, bytes, entry, now_s);
         Ok(verified)
     }
 
@@ -424,6 +426,9 @@ fn origin_forbidden() -> VerifyError {
 /// are evicted. If that frees too little, the cache is cleared.
 const CACHE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
+/// The memory of a cached token without its claims: its other fields, and its slot in the map.
+const CACHE_ENTRY_BYTES: usize = 256;
+
 /// The SHA-256 of a token. The token itself is not stored.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Digest([u8; SHA256_OUTPUT_LEN]);
@@ -478,7 +483,7 @@ impl TokenCache {
         (keys.strong_count() > 0).then(|| Arc::clone(verified))
     }
 
-    /// Caches a token. `bytes` is the token's length.
+    /// Caches a token. `bytes` is the entry's memory.
     fn insert(&self, digest: Digest, bytes: usize, entry: CacheEntry, now_s: u64) {
         let mut cached = self.0.lock();
         if cached.bytes + bytes > cached.bytes_max {

@@ -41,7 +41,7 @@ impl Authorizer {
     }
 
     pub(super) fn close_if_excluded(&self, socket: &Socket) {
-        let claims = socket.claims();
+        let claims = socket.shared_claims();
         if self
             .file
             .get()

@@ -53,7 +53,7 @@ pub(super) struct Guarded {
     file: PathBuf,
     tasks: Tasks,
     permissions: Watched<Permissions>,
-    authorizer: Authorizer,
+    pub(super) authorizer: Authorizer,
     _dir: TempDir,
 }
 

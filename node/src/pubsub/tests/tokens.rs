@@ -155,3 +155,34 @@ async fn a_history_request_that_waits_is_authorized_again() {
     assert_eq!(outcome, "forbidden");
     guarded.end().await;
 }
+
+#[tokio::test]
+async fn a_socket_keeps_its_claims_compact_and_counts_them_with_its_auth_and_grants() {
+    let guarded = Guarded::with_policy(&POLICY.replace(r#""joined""#, r#""join""#)).await;
+    let pool = Arc::clone(&guarded.node.engine().memory().connections);
+    let groups = |count: usize| json!({ "groups": vec![json!({ "id": "g", "role": "r" }); count] });
+    let text_bytes = groups(100).to_string().len();
+    let mut ada = Client::connect(&guarded, &auth("ada", groups(100)))
+        .await
+        .unwrap();
+    assert_eq!(ada.outcome(json!(["join", "team:a"])).await, "forbidden");
+    let before = pool.held_by("/");
+    let kept = before - limits::SOCKET_BYTES;
+    assert!((2 * text_bytes..3 * text_bytes).contains(&kept), "{kept}");
+
+    let renewal = json!(["token", token("ada", 60, groups(300))]);
+    assert_eq!(ada.outcome(renewal).await, "ok");
+    assert!(pool.held_by("/") >= before + 2 * (text_bytes - 20));
+    let teams = json!({ "teams": Vec::from_iter(0..100) });
+    assert_eq!(
+        ada.outcome(json!(["token", token("ada", 60, teams)])).await,
+        "ok"
+    );
+    assert_eq!(ada.outcome(json!(["join", "team:7"])).await, "ok");
+    assert!(pool.held_by("/") > before + 100 * size_of::<String>());
+
+    let sockets = guarded.authorizer.tracked_sockets();
+    assert!(sockets[0].claims().unwrap().get("teams").is_some());
+    assert!(!sockets[0].shared_claims().unwrap().has_tree());
+    guarded.end().await;
+}

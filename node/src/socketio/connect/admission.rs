@@ -62,7 +62,7 @@ impl Socket {
 /// Returns the `data` claim for member lists, as JSON or empty. An oversized claim is omitted
 /// rather than rejected, because the provider set it, not the client.
 pub(crate) fn data_claim(claims: &Claims) -> Bytes {
-    let data = claims.all().get("data").map(ToString::to_string);
+    let data = claims.find("data").map(|data| data.to_string());
     data.filter(|data| data.len() <= limits::MEMBER_DATA_BYTES_MAX)
         .unwrap_or_default()
         .into()

@@ -459,7 +459,10 @@ impl Connecting {
             session_token =
                 token.map(|token| SessionToken::new(authenticator.clone(), token, Duration::ZERO));
         }
-        let claims = session_token.as_ref().map(SessionToken::claims);
+        // The handler may build the tree of this copy.
+        let claims = session_token
+            .as_ref()
+            .map(|token| Box::new(token.claims().compact()));
         let claims = claims.as_deref();
         let attempt = ConnectAttempt {
             request,

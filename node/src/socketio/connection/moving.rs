@@ -280,7 +280,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
 
 fn token_to_wire(session_token: &SessionToken) -> MovedToken {
     let token = session_token.token();
-    let claims = serde_json::to_vec(token.claims.all()).expect("values are JSON");
+    let claims = serde_json::to_vec(token.claims.compact().all()).expect("values are JSON");
     MovedToken {
         claims: claims.into(),
         expires_s: token.expires_s,
@@ -296,7 +296,7 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         return None;
     };
     let token = VerifiedToken {
-        claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim())),
+        claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim()).compact()),
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
         id: moved.id,

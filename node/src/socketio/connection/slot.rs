@@ -74,8 +74,18 @@ pub(crate) struct Slot {
     space: Notify,
     /// All slots of the connection, including this one. Weak, because they own this slot.
     siblings: Weak<Slots>,
-    /// The socket's fixed cost.
-    _memory: Reservation,
+    /// The socket's fixed cost, its `auth` and its claims.
+    memory: Mutex<Reservation>,
+}
+
+impl Socket {
+    /// Counts what the socket keeps of its `auth` and its current token.
+    pub(super) fn count_memory(&self) {
+        if let Some(slot) = self.slot.upgrade() {
+            let bytes = limits::SOCKET_BYTES + self.connection.bytes();
+            slot.memory.lock().resize(bytes);
+        }
+    }
 }
 
 impl fmt::Debug for Slot {
@@ -168,7 +178,7 @@ impl Slot {
             inner: Mutex::new(inner),
             space: Notify::new(),
             siblings: Arc::downgrade(siblings),
-            _memory: memory,
+            memory: Mutex::new(memory),
         })
     }
 
@@ -211,6 +221,7 @@ impl Slot {
         let account = socket.local.session.account();
         account.set_owner(&socket.local.namespace);
         account.set_user(socket.user());
+        socket.count_memory();
         {
             let mut inner = self.inner.lock();
             inner.socket = Some(socket.clone());

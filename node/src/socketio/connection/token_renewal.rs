@@ -150,7 +150,7 @@ impl Socket {
         {
             return Err(Refusal::forbidden(EXCLUDED));
         }
-        self.check_admission(Some(&token.claims))
+        self.check_admission(Some(&token.claims.compact()))
             .map_err(|rejection| {
                 match rejection
                     .data
@@ -176,6 +176,7 @@ impl Socket {
             }
         }
         current.replace(token);
+        self.count_memory();
         Ok(())
     }
 

@@ -93,6 +93,13 @@ impl ConnectionState {
         &self.read.get_or_init(read).0
     }
 
+    /// The memory of `auth` and the token's claims. Sockets with the same token share its claims,
+    /// but each counts them.
+    pub(crate) fn bytes(&self) -> usize {
+        let token = self.session_token.as_ref();
+        self.auth.len() + token.map_or(0, |token| token.claims().bytes())
+    }
+
     pub(crate) fn auth_text(&self) -> Bytes {
         self.auth.clone()
     }

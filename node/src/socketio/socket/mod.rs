@@ -113,6 +113,11 @@ impl Socket {
     /// They can change when the client sends a fresh token.
     #[must_use]
     pub fn claims(&self) -> Option<Arc<Claims>> {
+        Some(Arc::new(self.shared_claims()?.compact()))
+    }
+
+    /// The claims that the socket keeps. They must stay compact, so do not call `all` or `get`.
+    pub(crate) fn shared_claims(&self) -> Option<Arc<Claims>> {
         self.connection
             .session_token
             .as_ref()
