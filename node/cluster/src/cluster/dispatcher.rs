@@ -45,6 +45,7 @@ pub(crate) struct PeerDispatcher {
     engine: Late<Weak<Engine>>,
     backends: Late<Arc<dyn BackendPeers>>,
     api_handler: Late<Arc<dyn ApiRequestHandler>>,
+    held_responses: forward::HeldResponses,
 }
 
 impl PeerDispatcher {
@@ -197,7 +198,7 @@ impl PeerHandler for PeerDispatcher {
         _from: NodeId,
         request: ForwardRequest,
     ) -> Result<ForwardResponse, Status> {
-        forward::serve(&*self.engine()?, request).await
+        forward::serve(&*self.engine()?, &self.held_responses, request).await
     }
 
     async fn on_upgrade(

@@ -33,3 +33,9 @@ pub const STALL_DEADLINE: Duration = Duration::from_secs(3);
 /// Large polling responses that are compressed at the same time. Each encoder takes about 400 KB,
 /// and this many keep all threads of a typical node busy. Further responses wait.
 pub const COMPRESSIONS_MAX: usize = 8;
+/// The cost of a request that this node forwards to a session's owner: its HTTP connection, and its
+/// call with the buffers of both directions.
+pub const FORWARD_BYTES: usize = 48 * 1024;
+/// How long a session's owner holds a large polling response for the node that forwarded the GET.
+/// A client's heartbeat allows no longer by default. The client then reconnects and resumes.
+pub const FORWARD_FETCH_DEADLINE: Duration = Duration::from_secs(20);
