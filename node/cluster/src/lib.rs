@@ -33,7 +33,7 @@ mod testing;
 
 pub use cluster::Cluster;
 pub use cluster::startup::Startup;
-pub use fanout::requests::AckArguments;
+pub use fanout::requests::{AckArguments, CollectedAcks};
 pub use group::Group;
 pub use peers::api_requests::{ApiRequestHandler, NodeRequestError, request_node};
 pub use peers::backends::{BackendPeers, follow_backends, reach_backend};

@@ -1,5 +1,6 @@
 //! Converts between the server's types and the messages of the backend stream.
 
+use roomcast_cluster::CollectedAcks;
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::api::{self, EmitWithAckResponse, PublishResponse, handshake::Pair, result};
 use roomcast_proto::socketio::{args, tree};
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::api::messages;
 use crate::auth::jwt::Claims;
-use crate::socketio::{Admission, Answers, Completed, Recovery, Refusal, Rejection, Socket};
+use crate::socketio::{Admission, Completed, Recovery, Refusal, Rejection, Socket};
 
 /// Converts a client's Engine.IO handshake.
 pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
@@ -126,7 +127,7 @@ pub(super) fn published(result: Result<Completed, Refusal>) -> result::Outcome {
 }
 
 /// Converts the result of an emit with acknowledgement.
-pub(super) fn answered(answers: Result<Answers, Refusal>) -> result::Outcome {
+pub(super) fn answered(answers: Result<CollectedAcks, Refusal>) -> result::Outcome {
     match answers {
         Ok(answers) => {
             let answers: EmitWithAckResponse = messages::answers(answers);

@@ -259,7 +259,7 @@ impl Executor {
             (_, ms) => messages::timeout(ms)?,
         };
         let acks = self.to(request.target)?.timeout(timeout);
-        let acks = acks.emit_with_ack_raw(json, attachments);
+        let acks = acks.collect_acks(json, attachments);
         let io = self.io(String::new())?;
         let outcome = acks.map(move |acks| convert::answered(acks.map_err(|it| io.refusal(it))));
         Ok(Started::AwaitingAcks(outcome.boxed()))

@@ -175,7 +175,13 @@ impl PeerHandler for PeerDispatcher {
                         };
                         cluster
                             .requests()
-                            .record_ack(ack.request, SocketId(id), data);
+                            .record_arguments(ack.request, SocketId(id), data);
+                    }
+                }
+                Some(Kind::OmittedAnswer(ack)) => {
+                    roomcast_platform::metrics::relay_received("answer").increment(1);
+                    if let Ok(id) = <[u8; 16]>::try_from(ack.socket_id.as_ref()) {
+                        cluster.requests().record_omitted(ack.request, SocketId(id));
                     }
                 }
                 Some(Kind::ServerEvent(event)) => {

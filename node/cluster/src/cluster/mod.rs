@@ -416,7 +416,7 @@ impl Cluster {
     pub fn route_ack(&self, number: u64, socket: SocketId, ack: AckArguments) {
         let requester = Requests::requester(number);
         if requester == self.local.consensus.node_id() {
-            self.requests.record_ack(number, socket, ack);
+            self.requests.record_arguments(number, socket, ack);
         } else {
             self.relay.send_ack(requester, number, socket, ack);
         }

@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use super::dispatcher::PeerDispatcher;
 use super::{Cluster, ClusterParts};
+use crate::fanout::ack_memory::AckPools;
 use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
 use crate::group::{Group, GroupSetup};
@@ -115,7 +116,7 @@ impl Cluster {
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
         discover_gateways(&consensus, replicas.clone(), &waits).await;
         let node = consensus.node_id();
-        let requests = Arc::new(Requests::new(node, start.entropy.bits64()));
+        let requests = Arc::new(socket_requests(&consensus, start.entropy.bits64()));
         let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
         let (expiries, expired) = Expiries::new();
         let address = address.filter(|_| consensus.is_gateway());
@@ -194,6 +195,12 @@ impl Cluster {
         }
         edge::spawn(expiries::run(Arc::downgrade(&self.server_events), expired));
     }
+}
+
+/// The registry of this node's requests to sockets, numbered from `first` on.
+fn socket_requests(consensus: &Consensus, first: u64) -> Requests {
+    let pools = AckPools::new(&consensus.peers().memory.requests);
+    Requests::new(consensus.node_id(), first).within(pools)
 }
 
 /// Waits until the cluster supports this node's role, and lets it find the gateways.

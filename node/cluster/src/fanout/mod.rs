@@ -6,6 +6,7 @@
 //! - `index`: the room membership of this node's sockets.
 //! - `catch_up`: replays the log to a socket that resumed or fell behind.
 //! - `requests`: collects the acknowledgements of a broadcast.
+//! - `ack_memory`: bounds the collected acknowledgements.
 //! - `expiries`: the queue of expired sessions for the application.
 //! - `window_cuts`: reports evictions that shorten a window.
 //!
@@ -48,6 +49,7 @@ use expiries::Expiries;
 use index::Index;
 use requests::Requests;
 
+pub(crate) mod ack_memory;
 mod arrivals;
 mod departures;
 mod latency;

@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use roomcast_types::ids::{NodeId, SocketId};
 use tokio::sync::oneshot;
 
+use super::ack_memory::{AckAccount, AckPools};
+
 /// A request number is the requesting node's id, followed by a counter with this many bits. Clients
 /// see a per-socket ack id instead ([`crate::socket::PendingAck`]).
 const COUNTER_BITS: u32 = 40;
@@ -19,12 +21,41 @@ pub struct AckArguments {
     pub attachments: Vec<Bytes>,
 }
 
+impl AckArguments {
+    fn bytes(&self) -> usize {
+        let attachments = self.attachments.iter();
+        let attachments = attachments.map(|bytes| size_of::<Bytes>() + bytes.len());
+        self.data.len() + attachments.sum::<usize>()
+    }
+
+    /// A copy that does not keep the buffers in which the arguments arrived.
+    fn detached(&self) -> Self {
+        let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
+        Self {
+            data: copy(&self.data),
+            attachments: self.attachments.iter().map(copy).collect(),
+        }
+    }
+}
+
+/// What a request has collected.
+#[derive(Debug)]
+pub struct CollectedAcks<Recipient = SocketId, Ack = AckArguments> {
+    pub answers: BTreeMap<Recipient, Ack>,
+    /// The recipients that are not in `answers`, sorted.
+    pub missing: Vec<Recipient>,
+    /// Those of `missing` whose acknowledgement did not fit into memory, sorted.
+    pub omitted: Vec<Recipient>,
+}
+
 /// This node's open requests. By default, the recipients are sockets.
 #[derive(Debug)]
 pub struct Requests<Recipient = SocketId, Ack = AckArguments> {
     node: NodeId,
     counter: AtomicU64,
     open: Mutex<HashMap<u64, Open<Recipient, Ack>>>,
+    /// Without pools, every acknowledgement is kept.
+    pools: Option<AckPools>,
 }
 
 #[derive(Debug)]
@@ -32,7 +63,9 @@ struct Open<Recipient, Ack> {
     /// The recipients that have not acknowledged; `None` until the recipients are known.
     missing: Option<BTreeSet<Recipient>>,
     /// The acknowledgements so far. Until the recipients are known, any sender is accepted.
-    answers: BTreeMap<Recipient, Ack>,
+    /// `None` stands for an omitted one.
+    answers: BTreeMap<Recipient, Option<Ack>>,
+    account: Option<AckAccount>,
     done: Option<oneshot::Sender<()>>,
 }
 
@@ -44,17 +77,23 @@ impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
             node,
             counter: AtomicU64::new(first),
             open: Mutex::new(HashMap::new()),
+            pools: None,
         }
     }
 
     /// Opens a request and assigns its number.
     pub fn open(&self) -> Request<'_, Recipient, Ack> {
+        self.open_with(None)
+    }
+
+    fn open_with(&self, account: Option<AckAccount>) -> Request<'_, Recipient, Ack> {
         let count = self.counter.fetch_add(1, Ordering::Relaxed) & ((1 << COUNTER_BITS) - 1);
         let number = (self.node << COUNTER_BITS) | count;
         let (done, receiver) = oneshot::channel();
         let open = Open {
             missing: None,
             answers: BTreeMap::new(),
+            account,
             done: Some(done),
         };
         self.open.lock().insert(number, open);
@@ -78,12 +117,27 @@ impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
 
     /// Records an acknowledgement. Only the first one from each recipient counts.
     pub(crate) fn record_ack(&self, number: u64, recipient: Recipient, ack: Ack) {
+        self.record(number, recipient, |_| Some(ack));
+    }
+
+    /// Records that a recipient has acknowledged, but that its arguments are lost.
+    pub(crate) fn record_omitted(&self, number: u64, recipient: Recipient) {
+        self.record(number, recipient, |_| None);
+    }
+
+    fn record(
+        &self,
+        number: u64,
+        recipient: Recipient,
+        keep: impl FnOnce(&mut Open<Recipient, Ack>) -> Option<Ack>,
+    ) {
         if let Some(open) = self.open.lock().get_mut(&number) {
             let counts = match &mut open.missing {
                 Some(missing) => missing.remove(&recipient),
                 None => !open.answers.contains_key(&recipient),
             };
             if counts {
+                let ack = keep(open);
                 open.answers.insert(recipient, ack);
                 open.finish_when_complete();
             }
@@ -99,7 +153,7 @@ pub struct Request<'a, Recipient = SocketId, Ack = AckArguments> {
     registry: &'a Requests<Recipient, Ack>,
 }
 
-impl<Recipient: Ord, Ack> Request<'_, Recipient, Ack> {
+impl<Recipient: Copy + Ord, Ack> Request<'_, Recipient, Ack> {
     /// Waits until every recipient has acknowledged.
     pub async fn answered(&mut self) {
         let done = (&mut self.done).await;
@@ -109,8 +163,26 @@ impl<Recipient: Ord, Ack> Request<'_, Recipient, Ack> {
     /// Returns the acknowledgements and the missing recipients; `None` if the recipients were never
     /// set.
     pub fn close(self) -> Option<(BTreeMap<Recipient, Ack>, Vec<Recipient>)> {
+        let collected = self.collect()?;
+        Some((collected.answers, collected.missing))
+    }
+
+    /// Like [`Self::close`], and also names the omitted acknowledgements.
+    pub fn collect(self) -> Option<CollectedAcks<Recipient, Ack>> {
         let open = self.registry.open.lock().remove(&self.number)?;
-        Some((open.answers, open.missing?.into_iter().collect()))
+        let (mut missing, mut answers, mut omitted) = (open.missing?, BTreeMap::new(), Vec::new());
+        for (recipient, ack) in open.answers {
+            match ack {
+                Some(ack) => drop(answers.insert(recipient, ack)),
+                None => omitted.push(recipient),
+            }
+        }
+        missing.extend(omitted.iter().copied());
+        Some(CollectedAcks {
+            answers,
+            missing: missing.into_iter().collect(),
+            omitted,
+        })
     }
 }
 
@@ -121,6 +193,29 @@ impl<Recipient, Ack> Drop for Request<'_, Recipient, Ack> {
 }
 
 impl Requests {
+    /// Bounds the acknowledgements of the requests that [`Self::open_in`] opens.
+    pub(crate) fn within(self, pools: AckPools) -> Self {
+        let pools = Some(pools);
+        Self { pools, ..self }
+    }
+
+    /// Opens a request whose acknowledgements count against a namespace's share.
+    pub fn open_in(&self, namespace: &str) -> Request<'_> {
+        self.open_with(self.pools.as_ref().map(|pools| pools.account(namespace)))
+    }
+
+    /// Records a client's acknowledgement, or that it did not fit. The last one of a request is
+    /// always kept, because it does not wait.
+    pub(crate) fn record_arguments(&self, number: u64, socket: SocketId, ack: AckArguments) {
+        self.record(number, socket, |open| {
+            let is_last = open.missing.as_ref().is_some_and(BTreeSet::is_empty);
+            match open.account.as_mut().filter(|_| !is_last) {
+                Some(account) => account.admit(ack.bytes()).then(|| ack.detached()),
+                None => Some(ack),
+            }
+        });
+    }
+
     /// The node that opened the request with this number.
     pub(crate) fn requester(number: u64) -> NodeId {
         number >> COUNTER_BITS
@@ -156,7 +251,7 @@ mod tests {
         }
     }
 
-    fn is_done<Recipient: Ord, Ack>(request: &mut Request<'_, Recipient, Ack>) -> bool {
+    fn is_done<Recipient: Copy + Ord, Ack>(request: &mut Request<'_, Recipient, Ack>) -> bool {
         request.answered().now_or_never().is_some()
     }
 
@@ -258,5 +353,36 @@ mod tests {
                 roomcast_types::limits::NODE_ID_MAX
             );
         }
+    }
+
+    #[test]
+    fn acks_beyond_a_namespaces_share_are_omitted_and_named() {
+        use roomcast_platform::limiter::table;
+        let pool = roomcast_platform::memory::Pool::new(&table::REQUESTS, 2_000_000);
+        let requests = requests().within(AckPools::new(&pool));
+        let large = || AckArguments {
+            data: vec![b' '; 50_000].into(),
+            attachments: vec![vec![7; 50_000].into()],
+        };
+        let sockets = Vec::from_iter((1..=50).map(id));
+        let (mut flood, other) = (requests.open_in("/flood"), requests.open_in("/other"));
+        for number in [flood.number, other.number] {
+            requests.expect(number, &sockets);
+        }
+        for socket in &sockets[..47] {
+            requests.record_arguments(flood.number, *socket, large());
+        }
+        assert!((700_000..1_000_000).contains(&pool.used()));
+        requests.record_arguments(other.number, sockets[0], large());
+        assert_eq!(other.collect().unwrap().answers.len(), 1);
+        requests.record_omitted(flood.number, sockets[47]);
+        requests.record_arguments(flood.number, sockets[48], answer("[\"small\"]"));
+        requests.record_arguments(flood.number, sockets[49], large());
+        assert!(is_done(&mut flood), "an omitted acknowledgement counts");
+        let collected = flood.collect().unwrap();
+        let kept = [&sockets[..7], &sockets[48..]].concat();
+        assert_eq!(Vec::from_iter(collected.answers.into_keys()), kept);
+        assert_eq!(collected.omitted, sockets[7..48]);
+        assert_eq!((collected.missing, pool.used()), (collected.omitted, 0));
     }
 }

@@ -69,13 +69,23 @@ impl Link {
         self.queue.is_closed() && self.opened.elapsed() >= REOPEN_PAUSE
     }
 
-    /// Returns false if the request is dropped.
-    fn push(&self, request: RelayRequest, user: Option<User>) -> bool {
+    /// Returns false if the request is dropped. For an acknowledgement that does not fit into
+    /// memory, the requesting node is told that it was omitted.
+    fn push(&self, mut request: RelayRequest, user: Option<User>) -> bool {
         let reserve = match request.kind {
             Some(Kind::Emit(_)) => QueueMemory::reserve,
             _ => QueueMemory::for_awaited,
         };
         let memory = reserve(&self.pool, &self.owner, request.encoded_len());
+        if let (None, Some(Kind::Answer(ack))) = (&memory, &request.kind) {
+            request.kind = Some(Kind::OmittedAnswer(peer::Answer {
+                request: ack.request,
+                socket_id: ack.socket_id.clone(),
+                ..peer::Answer::default()
+            }));
+            self.push(request, user);
+            return false;
+        }
         let namespace = match &request.kind {
             Some(Kind::Emit(emit)) => emit.namespace.as_str(),
             Some(Kind::ServerEvent(event)) => event.namespace.as_str(),
@@ -202,7 +212,7 @@ impl Relay {
         let header = Some(self.consensus.peers().header(to));
         let label = match &kind {
             Kind::Emit(_) => "emit",
-            Kind::Answer(_) => "answer",
+            Kind::Answer(_) | Kind::OmittedAnswer(_) => "answer",
             Kind::ServerEvent(_) => "server_event",
             Kind::ServerAnswer(_) => "server_answer",
         };
@@ -284,5 +294,28 @@ mod tests {
         assert!(push(Some("ada")) && push(None));
         requests.next().await.unwrap();
         assert_eq!([push(Some("eve")), push(Some("eve"))], [true, false]);
+    }
+
+    #[tokio::test]
+    async fn an_acknowledgement_that_does_not_fit_is_reported_as_omitted() {
+        let (link, requests) = Link::new(2, Pool::new(&table::DELIVERIES, 1_000_000));
+        for request in 0..20 {
+            let kind = Some(Kind::Answer(peer::Answer {
+                request,
+                data: vec![b' '; 300_000].into(),
+                ..peer::Answer::default()
+            }));
+            assert_eq!(
+                link.push(RelayRequest { header: None, kind }, None),
+                request < 2
+            );
+        }
+        drop(link);
+        let sent: Vec<_> = requests.collect().await;
+        assert_eq!(sent.len(), 20);
+        for (number, sent) in (0..).zip(sent).skip(2) {
+            assert!(matches!(sent.kind, Some(Kind::OmittedAnswer(ack))
+                if ack.request == number && ack.data.is_empty()));
+        }
     }
 }

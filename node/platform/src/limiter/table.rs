@@ -273,6 +273,14 @@ limits! {
             fairness: Fair,
             action: "Waits", file: "src/backend/webhook/client.rs",
         }
+        ACKNOWLEDGEMENTS: str {
+            name: "acknowledgements", metric: Overloads,
+            counts: "Acknowledgements above 256 bytes that an emit has collected",
+            capacity: Derived(|requests| requests / 2, "half of `requests`"),
+            fairness: Fair,
+            action: "The socket is listed in `missing` and `omitted`",
+            file: "cluster/src/fanout/ack_memory.rs",
+        }
         WRITES: str {
             name: "writes", metric: Overloads,
             counts: "Operations that wait for the Raft log",

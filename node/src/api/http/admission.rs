@@ -46,6 +46,25 @@ const WAIT_MAX: Duration = Duration::from_secs(limits::RETRY_AFTER_S as u64);
 /// Decides from the start of a large body whether its gate would reject the request.
 type Rejects<'a> = &'a (dyn Fn(&[u8]) -> bool + Sync);
 
+/// How a large response gets its memory.
+#[derive(Clone, Copy)]
+enum Held {
+    /// Only a read can still be rejected as not applied.
+    IfItFits,
+    /// The acknowledgements of an emit have counted in the pool until now.
+    Always,
+}
+
+impl Held {
+    /// Returns `None` for a path whose responses are small.
+    fn of(rule: Rule) -> Option<Self> {
+        match rule.scope {
+            Scope::Read => Some(Self::IfItFits),
+            _ => rule.collects_acks.then_some(Self::Always),
+        }
+    }
+}
+
 pub(super) fn is_grpc(request: &Request) -> bool {
     let kind = request.headers().get(header::CONTENT_TYPE);
     let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
@@ -90,7 +109,7 @@ pub(super) async fn serve(
                 .map(spelling::namespace)
                 .is_some_and(|it| caller.may_use(&it) && batches.rejects(&it))
     };
-    let response = run(&memory.requests, rule.scope, request, &rejects, |it| {
+    let response = run(&memory.requests, Held::of(rule), request, &rejects, |it| {
         next.run(it)
     })
     .await;
@@ -105,7 +124,7 @@ pub(super) async fn serve(
 
 async fn run<F: Future<Output = Response>>(
     pool: &Arc<Pool>,
-    scope: Scope,
+    held: Option<Held>,
     mut request: Request,
     rejects: Rejects<'_>,
     handler: impl FnOnce(Request) -> F,
@@ -119,10 +138,9 @@ async fn run<F: Future<Output = Response>>(
     let response = handler(request).await;
     drop(memory);
     let is_small = |bytes| bytes <= limits::BURST_BYTES as u64;
-    // Only a read can still be rejected as not applied.
-    match scope == Scope::Read && !response.body().size_hint().exact().is_some_and(is_small) {
-        true => Box::pin(hold(pool, owner.as_deref(), response)).await,
-        false => Ok(response),
+    match held.filter(|_| !response.body().size_hint().exact().is_some_and(is_small)) {
+        Some(held) => Box::pin(hold(pool, held, owner.as_deref(), response)).await,
+        None => Ok(response),
     }
 }
 
@@ -227,6 +245,7 @@ async fn discard(body: &mut Body) {
 /// Counts a large response until the caller has read it.
 async fn hold(
     pool: &Arc<Pool>,
+    held: Held,
     owner: Option<&str>,
     response: Response,
 ) -> Result<Response, Refusal> {
@@ -243,9 +262,11 @@ async fn hold(
     let chunks = match data.len() {
         ..=limits::BURST_BYTES => stream::iter([data]).left_stream(),
         bytes => {
-            let memory = pool
-                .try_reserve(owner.unwrap_or("API responses"), bytes)
-                .ok_or_else(overloaded)?;
+            let owner = owner.unwrap_or("API responses");
+            let memory = match held {
+                Held::IfItFits => pool.try_reserve(owner, bytes).ok_or_else(overloaded)?,
+                Held::Always => pool.charge(owner, bytes),
+            };
             ReceiverStream::new(download(pool, memory.attach(data))).right_stream()
         }
     };
@@ -272,7 +293,7 @@ mod tests {
             sleep(Duration::from_secs(10)).await;
             Response::new(request.into_body())
         };
-        let response = run(&pool, Scope::Read, request, &|_| false, handler).await;
+        let response = run(&pool, Some(Held::IfItFits), request, &|_| false, handler).await;
         let body = response.map_err(|refusal| refusal.code)?.into_body();
         Ok(to_bytes(body, usize::MAX).await.unwrap().len())
     }
@@ -305,5 +326,16 @@ mod tests {
         assert_eq!(pool.used(), cost(LARGE + GRPC_PREFIX_BYTES));
         assert_eq!(echo(pool, post(LARGE)).await, Ok(LARGE));
         assert_eq!(stalled.await.unwrap(), Err(Code::Overloaded));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn collected_acknowledgements_count_until_they_are_read_even_in_a_full_pool() {
+        let pool = Pool::new(&table::REQUESTS, LARGE);
+        let _others = pool.charge("API responses", LARGE);
+        let handler = |_| async { Response::new(vec![0; 3 * LARGE].into()) };
+        let response = run(&pool, Some(Held::Always), post(10), &|_| false, handler).await;
+        assert_eq!(pool.used(), 4 * LARGE);
+        let body = to_bytes(response.ok().unwrap().into_body(), usize::MAX).await;
+        assert_eq!((body.unwrap().len(), pool.used()), (3 * LARGE, LARGE));
     }
 }

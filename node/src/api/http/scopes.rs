@@ -13,9 +13,16 @@ pub(super) struct Rule {
     /// A token that is limited to namespaces may use the path. Its handler must check every
     /// namespace with [`crate::api::caller::Caller`].
     pub(super) is_namespaced: bool,
+    /// The response has acknowledgements, so it can be large although the request is not a read.
+    pub(super) collects_acks: bool,
 }
 
 impl Rule {
+    const fn collecting_acks(mut self) -> Self {
+        self.collects_acks = true;
+        self
+    }
+
     const fn namespaced(mut self) -> Self {
         self.is_namespaced = true;
         self
@@ -28,6 +35,7 @@ const fn unary(path: &'static str, scope: Scope) -> Rule {
         scope,
         is_stream: false,
         is_namespaced: false,
+        collects_acks: false,
     }
 }
 
@@ -37,6 +45,7 @@ const fn stream(path: &'static str, scope: Scope) -> Rule {
         scope,
         is_stream: true,
         is_namespaced: false,
+        collects_acks: false,
     }
 }
 
@@ -61,7 +70,9 @@ pub(super) const RULES: &[Rule] = &[
     stream("/v1/backup", Operate),
     unary("/v1/publish", Publish).namespaced(),
     unary("/v1/publish-batch", Publish).namespaced(),
-    unary("/v1/emit-with-ack", Publish).namespaced(),
+    unary("/v1/emit-with-ack", Publish)
+        .namespaced()
+        .collecting_acks(),
     unary("/v1/server-side-emit", Publish).namespaced(),
     unary("/v1/sockets-join", Sockets).namespaced(),
     unary("/v1/sockets-leave", Sockets).namespaced(),
@@ -78,7 +89,9 @@ pub(super) const RULES: &[Rule] = &[
     stream("/v1/follow", Read).namespaced(),
     unary("/roomcast.v1.Api/Publish", Publish).namespaced(),
     unary("/roomcast.v1.Api/PublishBatch", Publish).namespaced(),
-    unary("/roomcast.v1.Api/EmitWithAck", Publish).namespaced(),
+    unary("/roomcast.v1.Api/EmitWithAck", Publish)
+        .namespaced()
+        .collecting_acks(),
     unary("/roomcast.v1.Api/ServerSideEmit", Publish).namespaced(),
     unary("/roomcast.v1.Api/SocketsJoin", Sockets).namespaced(),
     unary("/roomcast.v1.Api/SocketsLeave", Sockets).namespaced(),

@@ -1,12 +1,13 @@
 //! Converts the acknowledgements of an emit to protobuf.
 
+use roomcast_cluster::CollectedAcks;
 use roomcast_proto::api;
 
 use super::event::text;
-use crate::socketio::{Answers, ServerAnswers};
+use crate::socketio::ServerAnswers;
 
 /// Converts the acknowledgements of sockets.
-pub(crate) fn answers(answers: Answers) -> api::EmitWithAckResponse {
+pub(crate) fn answers(answers: CollectedAcks) -> api::EmitWithAckResponse {
     let given = answers.answers.into_iter();
     api::EmitWithAckResponse {
         answers: given
@@ -17,6 +18,7 @@ pub(crate) fn answers(answers: Answers) -> api::EmitWithAckResponse {
             })
             .collect(),
         missing: answers.missing.iter().map(ToString::to_string).collect(),
+        omitted: answers.omitted.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -24,7 +24,7 @@ impl Operations {
         let timeout = messages::timeout(request.timeout_ms)?;
         let event = messages::payload(request.event)?;
         let broadcast = io.publish(target).timeout(timeout);
-        let acks = broadcast.emit_with_ack_raw(event.json, event.attachments);
+        let acks = broadcast.collect_acks(event.json, event.attachments);
         match acks.await {
             Ok(answers) => Ok(messages::answers(answers)),
             Err(error) => Err(to_refusal(&io, error, INVALID)),

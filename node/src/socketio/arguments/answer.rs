@@ -25,7 +25,8 @@ pub struct Answer {
 pub struct Answers {
     /// The acknowledgements, at most one per socket.
     pub answers: BTreeMap<SocketId, Answer>,
-    /// The sockets that did not acknowledge in time, sorted by id.
+    /// The sockets that did not acknowledge in time, sorted by id. If the acknowledgements exceed
+    /// the node's memory for them, this also has the sockets whose acknowledgements were omitted.
     pub missing: Vec<SocketId>,
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use roomcast_cluster::CollectedAcks;
 use roomcast_cluster::{PACKET_REQUEST, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
@@ -204,10 +205,20 @@ impl Broadcast {
         event: impl Into<Bytes>,
         attachments: Vec<Bytes>,
     ) -> Result<Answers, OperationError> {
+        let collected = self.collect_acks(event.into(), attachments).await?;
+        Ok(Answers::new(collected.answers, collected.missing))
+    }
+
+    /// Like [`Self::emit_with_ack_raw`], and also names the omitted acknowledgements.
+    pub(crate) async fn collect_acks(
+        self,
+        event: Bytes,
+        attachments: Vec<Bytes>,
+    ) -> Result<CollectedAcks, OperationError> {
         let cluster = Arc::clone(&self.origin.cluster);
         let timeout = self.timeout;
-        let mut request = cluster.requests().open();
-        let operation = self.publish(event.into(), attachments, Some(request.number));
+        let mut request = cluster.requests().open_in(&self.origin.namespace);
+        let operation = self.publish(event, attachments, Some(request.number));
         let answered = async {
             operation.await?;
             request.answered().await;
@@ -216,9 +227,7 @@ impl Broadcast {
         if let Ok(Err(error)) = tokio::time::timeout(timeout, answered).await {
             return Err(error);
         }
-        let closed = request.close();
-        let (answers, missing) = closed.ok_or(OperationError::UnknownOutcome)?;
-        Ok(Answers::new(answers, missing))
+        request.collect().ok_or(OperationError::UnknownOutcome)
     }
 
     /// Sends an encoded packet of a backend's channel through the log.

@@ -107,6 +107,11 @@ pub(super) struct Answers {
     answers: Vec<Answer>,
     #[cfg_attr(test, schemars(with = "Vec<schemas::SocketId>"))]
     missing: Vec<String>,
+    /// Those of `missing` that did acknowledge. The node had no memory for their acknowledgements.
+    /// Needs the header `Roomcast-Fields: all`.
+    #[serde(skip_serializing_if = "OptIn::is_omitted")]
+    #[cfg_attr(test, schemars(with = "OptIn<Vec<schemas::SocketId>>"))]
+    omitted: OptIn<Vec<String>>,
 }
 
 #[derive(Serialize)]
@@ -339,6 +344,7 @@ impl From<api::EmitWithAckResponse> for Answers {
             ok: true,
             answers: given.collect(),
             missing: answers.missing,
+            omitted: OptIn::new(|| answers.omitted),
         }
     }
 }
