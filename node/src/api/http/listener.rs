@@ -1,5 +1,8 @@
 //! The API port's listener, which limits the number of connections. A few spare connections beyond
 //! the limit serve one request each. Further connections wait in the kernel's backlog.
+//!
+//! The connections count in the pool `connections`. Above a quarter of that pool, they are spare
+//! too, so that idle ones leave the memory to clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,9 +13,10 @@ use std::task::{Context, Poll};
 
 use roomcast_platform::edge::{TcpListener, TcpStream};
 use roomcast_platform::listener::accept;
-use roomcast_platform::memory::Memory;
+use roomcast_platform::memory::{Memory, Reservation};
 use roomcast_platform::tls::TlsPort;
 use roomcast_platform::{metrics, process};
+use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -22,6 +26,9 @@ pub const CONNECTIONS_MAX: usize = 1024;
 
 /// hyper doubles a connection's buffer whenever a read fills it. This keeps the buffer at 32 KiB.
 const READ_BYTES_MAX: u64 = 32 * 1024 - 1;
+
+/// The owner of the connections in the pool.
+const OWNER: &str = "API connections";
 
 /// A TCP listener with a connection limit.
 #[derive(Debug)]
@@ -80,7 +87,11 @@ impl ApiListener {
         loop {
             let (stream, remote) = accept(&self.inner).await;
             if stream.as_raw_fd() < self.files_max {
-                let is_spare = self.permits.available_permits() < self.spare;
+                let pool = &self.memory.connections;
+                let tls_bytes = usize::from(self.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
+                let memory = pool.charge(OWNER, limits::API_CONNECTION_BYTES + tls_bytes);
+                let is_spare = self.permits.available_permits() < self.spare
+                    || pool.held_by(OWNER) > pool.capacity() / 4;
                 if is_spare {
                     metrics::overloads("api_connections").increment(1);
                 }
@@ -88,6 +99,7 @@ impl ApiListener {
                     stream,
                     is_spare,
                     _permit: permit,
+                    _memory: memory,
                 };
                 return (permitted, remote);
             }
@@ -115,13 +127,14 @@ impl axum::serve::Listener for ApiListener {
     }
 }
 
-/// A connection that releases its permit when it is dropped.
+/// A connection that releases its permit and its memory when it is dropped.
 #[derive(Debug)]
 pub struct Permitted {
     stream: TcpStream,
     /// Whether the connection must close soon.
     pub(super) is_spare: bool,
     _permit: OwnedSemaphorePermit,
+    _memory: Reservation,
 }
 
 impl AsyncRead for Permitted {
@@ -149,5 +162,32 @@ impl AsyncWrite for Permitted {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn connections_count_in_the_pool_and_a_quarter_of_it_stays_alive() {
+        let memory = Memory::new(16 << 20, true);
+        let bound = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = bound.local_addr().unwrap();
+        let listener = ApiListener::new(bound, CONNECTIONS_MAX).within(&memory);
+        let kept = memory.connections.capacity() / 4 / limits::API_CONNECTION_BYTES;
+        let mut connections = Vec::new();
+        for number in 1..=kept + 2 {
+            let caller = TcpStream::connect(address).await.unwrap();
+            let (accepted, _) = listener.accept().await;
+            assert_eq!(accepted.is_spare, number > kept);
+            assert_eq!(
+                memory.connections.used(),
+                number * limits::API_CONNECTION_BYTES
+            );
+            connections.push((caller, accepted));
+        }
+        drop(connections);
+        assert_eq!(memory.connections.used(), 0);
     }
 }

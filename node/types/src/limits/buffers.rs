@@ -15,6 +15,8 @@ pub const POLLING_BYTES: usize = 48 * 1024;
 pub const SOCKET_BYTES: usize = 2 * 1024;
 /// Handshakes leave this fraction of `connections` for further sockets of the connected clients.
 pub const SOCKET_RESERVE_DIVISOR: usize = 64;
+/// The task and the buffers of a connection to the API port.
+pub const API_CONNECTION_BYTES: usize = 40 * 1024;
 /// The fixed cost of a running API request.
 pub const API_CALL_BYTES: usize = 8 * 1024;
 /// The cost of a queued frame or event, in addition to its bytes.
