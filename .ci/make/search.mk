@@ -2,13 +2,16 @@
 
 ##@ Searches for faults
 
-.PHONY: soak soak-program sim-planted fuzz fuzz-inputs api-fuzz web-search differential differential-life mutants
+.PHONY: soak soak-program load-search sim-planted fuzz fuzz-inputs api-fuzz web-search differential differential-life mutants
 
 soak: soak-program js-client balancers ## Inject random faults for MINUTES=5; no event may be lost, duplicated or reordered. KINDS=kill,pause selects faults
 	ROOMCAST_BIN=$(TESTED_BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
 
 soak-program:
 	$(CARGO) build -p roomcast -p roomcast-cluster-tests --bins
+
+load-search: $(if $(TESTED)$(SHOW),bench-program,bench-binaries) ## Search for loads that break the reference deployment, SEEDS=300 from SEED=1; TESTED names a binary, KEEP_GOING=1 lists all failures, SHOW=1 only prints the plans
+	ulimit -n hard && ROOMCAST_BIN=$(abspath $(or $(TESTED),$(RELEASE_BIN))) $(TARGET)/release/bench search
 
 sim-planted: sim-program ## Plant known bugs one at a time, and count the seeds that find each; BUG=name selects one
 	@$(SIM_BIN) planted $(SEEDS:%=--seeds %) $(BUG)

@@ -45,7 +45,7 @@ sim-check: sim-program ## The simulation's part of `make test-all`: regression s
 	@$(SIM_BIN) check cluster-tests/sim/scenarios
 
 # Cargo builds the binary for the program `cli`.
-main-programs: SELECTION := --lib --test state --test tidy --test cli --test cluster
+main-programs: SELECTION := --lib --test state --test tidy --test cli --bin bench --test cluster
 test-programs: SELECTION :=
 main-programs test-programs:
 	@mkdir -p "$(TARGET)"

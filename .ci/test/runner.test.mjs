@@ -56,7 +56,7 @@ test("a failed stage fails the suite, and its dependants do not run", async (t) 
 
 test("`make test` builds every program from which it selects tests", () => {
   const built = /^main-programs: SELECTION := (.*)/m.exec(readFileSync(new URL("../make/test.mk", import.meta.url), "utf8"))[1];
-  assert.deepEqual(built.match(/(?<=--test )\w+/g), [...MAIN_PROGRAMS, "cluster"]);
+  assert.deepEqual(built.match(/(?<=--(?:test|bin) )\w+/g), [...MAIN_PROGRAMS, "cluster"]);
 });
 
 test("every stage is a target with its own rule, because `make -o` does not see through an alias", async () => {

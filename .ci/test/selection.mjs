@@ -12,7 +12,7 @@ import { URL } from "node:url";
  */
 
 /** The programs in addition to the libraries that `make test` runs. `make main-programs` builds them. */
-export const MAIN_PROGRAMS = ["state", "tidy", "cli"];
+export const MAIN_PROGRAMS = ["state", "tidy", "cli", "bench"];
 /** The tests of those programs that `make test` omits: random searches, and the Raft crate's in-process clusters. */
 const SLOW = [
   /::fuzz_/,

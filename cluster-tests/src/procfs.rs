@@ -68,10 +68,20 @@ pub fn user_time_of_others(pids: &[u32]) -> Duration {
 /// Resident memory of a process in bytes; zero when it is gone.
 #[must_use]
 pub fn resident_bytes(pid: u32) -> u64 {
+    bytes_in_status(pid, "VmRSS:")
+}
+
+/// The largest resident memory of a process so far, in bytes; zero when it is gone.
+#[must_use]
+pub fn peak_resident_bytes(pid: u32) -> u64 {
+    bytes_in_status(pid, "VmHWM:")
+}
+
+fn bytes_in_status(pid: u32, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let line = status
         .lines()
-        .find_map(|line| line.strip_prefix("VmRSS:"))
+        .find_map(|line| line.strip_prefix(field))
         .unwrap_or_default();
     line.split_whitespace()
         .next()
@@ -101,6 +111,7 @@ mod tests {
         assert!(thread_times(own)[0] > Duration::ZERO);
         assert!(user_time_of_others(&[]) > Duration::ZERO);
         assert!(resident_bytes(own) > 500_000);
+        assert!(peak_resident_bytes(own) > 500_000);
         assert_eq!(
             (cpu_time(u32::MAX), resident_bytes(u32::MAX)),
             (Duration::ZERO, 0)

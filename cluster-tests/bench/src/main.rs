@@ -9,21 +9,25 @@
 //! suite's module lists its options.
 //!
 //! - `customers`: the suites `cells`, `split`, `neighbours` and `flood`.
+//! - `lean`: clients with TLS that can be slow or stall.
 //! - `load`: the clients, and the other servers.
 //! - `meter`: the CPU time of a measurement, and the reasons to doubt it.
 //! - `options`: reads the environment.
 //! - `overload`: the suite `overload`.
 //! - `report`: the results, and their two formats.
 //! - `restarts`: the suite `restarts`.
+//! - `search`: the suite `search`, which prints its own results.
 //! - `workloads`: the costs of single operations, such as a delivery or a connect.
 
 mod customers;
+mod lean;
 mod load;
 mod meter;
 mod options;
 mod overload;
 mod report;
 mod restarts;
+mod search;
 mod workloads;
 
 use std::io;
@@ -62,13 +66,14 @@ fn run(arguments: &[&str], report: &mut Report) -> io::Result<()> {
             [] => workloads::run(report).await,
             ["overload"] => overload::run(report).await,
             ["restarts"] => restarts::run(report).await,
+            ["search"] => search::run().await,
             ["cells"] => bounded(cells::run(report)).await,
             ["split"] => bounded(split::run(report)).await,
             ["neighbours"] => bounded(neighbours::run(report)).await,
             ["flood"] => bounded(neighbours::flood(report)).await,
             _ => Err(io::Error::other(format!(
-                "got `{}`; expected no argument, or one of: overload, restarts, cells, split, \
-                 neighbours, flood",
+                "got `{}`; expected no argument, or one of: overload, restarts, search, cells, \
+                 split, neighbours, flood",
                 arguments.join(" ")
             ))),
         }

@@ -7,10 +7,9 @@
 use std::path::{Path, PathBuf};
 use std::{fmt, fs, io, process};
 
+use roomcast_cluster_tests::reference::NODES;
 use roomcast_platform::os::cgroup;
 
-use super::Options;
-use super::nodes::NODES;
 use crate::report::Report;
 
 /// The period of the CPU quota. It is much shorter than Raft's timeouts, so a throttled node is
@@ -18,7 +17,7 @@ use crate::report::Report;
 const PERIOD_US: u64 = 20_000;
 
 /// The cgroups of the nodes by index, or the reason why a controller is not available.
-pub(super) struct Cgroups {
+pub(crate) struct Cgroups {
     memory: io::Result<Vec<PathBuf>>,
     cpu: io::Result<Vec<PathBuf>>,
     memory_bytes: u64,
@@ -27,41 +26,50 @@ pub(super) struct Cgroups {
 }
 
 impl Cgroups {
-    pub(super) fn create(options: &Options) -> Self {
+    /// Without `cpu_percent`, the nodes share the CPU like any other process.
+    pub(crate) fn create(memory_bytes: u64, cpu_percent: Option<u64>) -> Self {
         // Find both parents first, because version 2 moves this process.
         let [memory, cpu] = ["memory", "cpu"].map(|name| cgroup::folders(Path::new("/"), name));
         let mut changes = Changes::default();
-        let limit = |folder: PathBuf| limit_memory(&folder, options.memory_bytes).map(|()| folder);
+        let limit = |folder: PathBuf| limit_memory(&folder, memory_bytes).map(|()| folder);
         let memory = changes.add_children(memory.first(), "memory");
         Self {
             memory: memory.and_then(|folders| folders.into_iter().map(limit).collect()),
-            cpu: changes.add_children(cpu.first(), "cpu"),
-            memory_bytes: options.memory_bytes,
-            cpu_percent: options.cpu_percent,
+            cpu: match cpu_percent {
+                Some(_) => changes.add_children(cpu.first(), "cpu"),
+                None => Err(io::Error::other("none was requested")),
+            },
+            memory_bytes,
+            cpu_percent: cpu_percent.unwrap_or_default(),
             _changes: changes,
         }
     }
 
     /// Moves a node into its cgroups.
-    pub(super) fn add(&self, index: usize, pid: u32) -> io::Result<()> {
+    pub(crate) fn add(&self, index: usize, pid: u32) -> io::Result<()> {
         let mut controllers = self.memory.iter().chain(&self.cpu);
         controllers.try_for_each(|folders| write(&folders[index], "cgroup.procs", pid))
     }
 
     /// Whether a node exceeds a cap that the kernel does not enforce.
-    pub(super) fn must_kill(&self, resident_bytes: u64) -> bool {
+    pub(crate) fn must_kill(&self, resident_bytes: u64) -> bool {
         self.memory.is_err() && resident_bytes > self.memory_bytes
+    }
+
+    /// Why the kernel does not enforce the memory cap.
+    pub(crate) fn memory_remark(&self) -> Option<String> {
+        let (error, mib) = (self.memory.as_ref().err()?, self.memory_bytes >> 20);
+        Some(format!(
+            "No memory cgroup: {error}. A node is killed above {mib} MiB of resident memory."
+        ))
     }
 
     /// Reports the limits that the kernel enforces, and why another one is missing.
     pub(super) fn add_limits_to(&self, report: &mut Report) {
         let (mut limits, mut remarks) = (Vec::new(), Vec::new());
-        let mib = self.memory_bytes >> 20;
-        match &self.memory {
-            Ok(_) => limits.push(("MiB", mib as f64)),
-            Err(error) => remarks.push(format!(
-                "No memory cgroup: {error}. A node is killed above {mib} MiB of resident memory."
-            )),
+        match self.memory_remark() {
+            None => limits.push(("MiB", (self.memory_bytes >> 20) as f64)),
+            Some(remark) => remarks.push(remark),
         }
         match &self.cpu {
             Ok(_) => limits.push(("% of a core", self.cpu_percent as f64)),

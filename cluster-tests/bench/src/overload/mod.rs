@@ -17,7 +17,7 @@
 //! - `workload`: the requests.
 
 mod bystanders;
-mod cgroups;
+pub(crate) mod cgroups;
 mod generator;
 mod nodes;
 mod results;
@@ -82,7 +82,7 @@ pub(crate) async fn run(report: &mut Report) -> io::Result<()> {
     let options = Options::read()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let cgroups = Cgroups::create(&options);
+    let cgroups = Cgroups::create(options.memory_bytes, Some(options.cpu_percent));
     cgroups.add_limits_to(report);
     let reference = Reference::create(&Additions::default())?;
     let users = Users::new(&reference, "loaded", SESSIONS);

@@ -1,0 +1,246 @@
+//! Runs the reference deployment under a memory cap, and watches its processes from outside.
+
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use roomcast_cluster_tests::cluster::{Cluster, Role};
+use roomcast_cluster_tests::http::metric;
+use roomcast_cluster_tests::load_balancer::LoadBalancer;
+use roomcast_cluster_tests::process::NodeProcess;
+use roomcast_cluster_tests::procfs::peak_resident_bytes;
+use roomcast_cluster_tests::reference::{Additions, GATEWAY, NODES, Reference};
+use tokio::time::{sleep, timeout};
+
+use super::clock::Clock;
+use super::plan::{Entry, Plan};
+use super::site::{Check, Site};
+use crate::lean::Http;
+use crate::overload::cgroups::Cgroups;
+
+/// The gauge of the resident memory that no pool and no state accounts for.
+pub(super) const UNACCOUNTED: &str = "roomcast_memory_unaccounted_bytes";
+const SAMPLE_EVERY: Duration = Duration::from_millis(50);
+/// The gauge of one node is read this often.
+const SCRAPE_EVERY: Duration = Duration::from_millis(250);
+/// Includes loading a full state, and replaying the Raft log of the heaviest plan.
+const READY_WITHIN: Duration = Duration::from_secs(60);
+const SIGKILL: i32 = 9;
+
+pub(super) struct Nodes {
+    pub(super) site: Arc<Site>,
+    /// The largest resident memory of a node so far.
+    pub(super) peak_bytes: u64,
+    /// The same for each running process.
+    peaks: [u64; NODES],
+    _haproxy: Option<LoadBalancer>,
+    cluster: Cluster,
+    /// Follows the cluster, because only an empty cgroup can be removed.
+    pub(super) cgroups: Cgroups,
+}
+
+impl Nodes {
+    pub(super) async fn start(plan: &Plan) -> io::Result<Self> {
+        let reference = Reference::create(&Additions {
+            policy: "\"team:{teams}\" = \"joined\"".to_owned(),
+            ..Additions::default()
+        })?;
+        let memory_bytes = plan.memory_mib << 20;
+        let mut spec = (reference.spec())
+            .flag("--memory-limit", &memory_bytes.to_string())
+            .env("TOKIO_WORKER_THREADS", &plan.threads.to_string());
+        spec.is_bound = true;
+        if let Some(count) = plan.retention_count {
+            spec = spec.flag("--retention-count", &count.to_string());
+        }
+        let cgroups = Cgroups::create(memory_bytes, None);
+        let mut cluster = Cluster::prepare(&spec)?;
+        let clock = Clock::start()?;
+        for index in 0..NODES {
+            if index == GATEWAY {
+                wait_ready(&cluster, &clock).await?;
+            }
+            cluster.start_as(index, &spec, &Role::of(&spec, index))?;
+            confine(&cluster, index, &cgroups, &clock)?;
+        }
+        wait_ready(&cluster, &clock).await?;
+        cluster.wait_thin(GATEWAY).await?;
+        let haproxy = match plan.entry {
+            Entry::Haproxy => Some(reference.haproxy(&cluster).await?),
+            _ => None,
+        };
+        let site = Site {
+            reference,
+            clients: cluster.clients(),
+            apis: cluster.addrs.iter().map(|addrs| addrs.api).collect(),
+            haproxy: haproxy.as_ref().map(|haproxy| haproxy.addr),
+            memory_bytes,
+            clock,
+            ledger: Default::default(),
+            additions: Default::default(),
+            activity: Mutex::new("before the load".to_owned()),
+            findings: Mutex::default(),
+        };
+        Ok(Self {
+            site: Arc::new(site),
+            peak_bytes: 0,
+            peaks: [0; NODES],
+            _haproxy: haproxy,
+            cluster,
+            cgroups,
+        })
+    }
+
+    /// Watches the nodes until `work` is done. Returns `None` as soon as a node has died.
+    pub(super) async fn supervise<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> io::Result<Option<T>> {
+        tokio::pin!(work);
+        loop {
+            let result = timeout(SAMPLE_EVERY, &mut work).await;
+            if !self.are_alive(Check::Survival).await? {
+                return Ok(None);
+            } else if let Ok(result) = result {
+                return Ok(Some(result));
+            }
+        }
+    }
+
+    /// Checks the memory of each node. An exit breaks `check`, unless memory was its cause.
+    async fn are_alive(&mut self, check: Check) -> io::Result<bool> {
+        let (site, limit) = (&self.site, self.site.memory_bytes >> 20);
+        for (index, node) in self.cluster.nodes.iter_mut().enumerate() {
+            let name = name_of(index);
+            let peak = self.peaks[index].max(node.pid().map_or(0, peak_resident_bytes));
+            (self.peaks[index], self.peak_bytes) = (peak, self.peak_bytes.max(peak));
+            let usage = format!("{} of {limit} MiB", peak >> 20);
+            if peak > site.memory_bytes {
+                site.report(Check::Memory, false, &format!("{name} reached {usage}"));
+            }
+            if self.cgroups.must_kill(peak) {
+                node.kill9()?;
+                return Ok(false);
+            }
+            let Some(status) = node.wait_exit(Duration::ZERO).await? else {
+                continue;
+            };
+            if status.signal() == Some(SIGKILL) {
+                let text = format!("the kernel killed {name}, which was last seen at {usage}");
+                let is_restart = check == Check::Restart;
+                site.report(if is_restart { check } else { Check::Memory }, false, &text);
+            } else {
+                let text = format!("{name} ended with {status} ({})", last_words(node));
+                site.report(check, false, &text);
+            }
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Kills all nodes, and starts them again. Returns whether all became ready.
+    pub(super) async fn restart(&mut self) -> io::Result<bool> {
+        "in the restart".clone_into(&mut self.site.activity.lock());
+        for node in &mut self.cluster.nodes {
+            node.kill9()?;
+        }
+        self.peaks = [0; NODES];
+        let clock = Arc::clone(&self.site.clock);
+        for index in 0..NODES {
+            self.cluster.nodes[index].restart()?;
+            confine(&self.cluster, index, &self.cgroups, &clock)?;
+        }
+        let deadline = clock.now() + READY_WITHIN;
+        for index in 0..NODES {
+            while (self.cluster.wait_ready_within(index, SAMPLE_EVERY).await).is_err() {
+                if !self.are_alive(Check::Restart).await? {
+                    return Ok(false);
+                } else if clock.now() > deadline {
+                    let (name, words) = (name_of(index), last_words(&self.cluster.nodes[index]));
+                    let text = format!("{name} is not ready after {READY_WITHIN:?} ({words})");
+                    self.site.report(Check::Restart, false, &text);
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Drop for Nodes {
+    /// Kills the nodes, because a graceful shutdown takes seconds.
+    fn drop(&mut self) {
+        for node in &mut self.cluster.nodes {
+            // The node's own drop reports a failure.
+            let _killed = node.kill9();
+        }
+    }
+}
+
+pub(super) fn name_of(index: usize) -> String {
+    match index {
+        GATEWAY => "the gateway".to_owned(),
+        _ => format!("node {}", index + 1),
+    }
+}
+
+fn last_words(node: &NodeProcess) -> String {
+    let tail = node.tail();
+    let mut lines = tail.lines().rev().filter(|line| !line.is_empty());
+    let panic = lines.clone().find(|line| line.contains("panicked"));
+    panic
+        .or_else(|| lines.next())
+        .unwrap_or_default()
+        .to_owned()
+}
+
+/// Must directly follow the start, because a cgroup counts only later allocations.
+fn confine(cluster: &Cluster, index: usize, cgroups: &Cgroups, clock: &Clock) -> io::Result<()> {
+    *clock.pids.lock() = cluster.nodes.iter().filter_map(NodeProcess::pid).collect();
+    let pid = cluster.nodes[index].pid();
+    pid.map_or(Ok(()), |pid| cgroups.add(index, pid))
+}
+
+async fn wait_ready(cluster: &Cluster, clock: &Clock) -> io::Result<()> {
+    let deadline = clock.now() + READY_WITHIN;
+    for index in cluster.running() {
+        while let Err(error) = cluster.wait_ready_within(index, SAMPLE_EVERY).await {
+            if cluster.nodes[index].has_ended() || clock.now() > deadline {
+                return Err(error);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Reads the gauge of each node in turn, and keeps its largest value. Never returns.
+pub(super) async fn watch_unaccounted(site: &Site, largest: &mut Option<u64>) {
+    let mut connections = [const { None }; NODES];
+    for index in (0..NODES).cycle() {
+        sleep(SCRAPE_EVERY).await;
+        let scrape = async {
+            let mut http = match connections[index].take() {
+                Some(http) => http,
+                None => Http::to_api(&site.dialer(), site.apis[index]).await?,
+            };
+            let (_, metrics) = http.fetch("/metrics", None, usize::MAX).await?;
+            connections[index] = Some(http);
+            io::Result::Ok(metrics)
+        };
+        let Ok(Ok(metrics)) = timeout(8 * SCRAPE_EVERY, scrape).await else {
+            continue;
+        };
+        let Some(line) = metrics.lines().find(|line| line.starts_with(UNACCOUNTED)) else {
+            continue;
+        };
+        let bytes = metric(line, UNACCOUNTED, &[]) as u64;
+        *largest = Some(bytes).max(*largest);
+        if bytes > site.memory_bytes / 3 {
+            let (name, mib, limit) = (name_of(index), bytes >> 20, site.memory_bytes >> 20);
+            let text = format!("{name} has {mib} of {limit} MiB that no pool accounts for");
+            site.report(Check::Unaccounted, false, &text);
+        }
+    }
+}
