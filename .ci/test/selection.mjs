@@ -16,7 +16,7 @@ export const MAIN_PROGRAMS = ["state", "tidy", "cli", "bench"];
 /** The tests of those programs that `make test` omits: random searches, and the Raft crate's in-process clusters. */
 const SLOW = [
   /::fuzz_/,
-  /^state properties::/,
+  /^state (properties::|shared_reads::one_read_brings)/,
   /^state thin::(a_thin_gateway_gets_exactly|a_query_gives|the_changed_rooms_include)/,
   /^roomcast_raft (tests|rules::tests::(bootstrap|membership))::/,
   /^roomcast_wal tests::crashes::/,

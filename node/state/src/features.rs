@@ -58,6 +58,9 @@ pub enum Feature {
     /// Sessions have their own part of the state's memory, and a publish reserves the memory for
     /// the pins of all its durable subscribers.
     MemoryBudgets,
+    /// Members respond to one query for all watched rooms of a gateway, and to one for all of its
+    /// idle streams.
+    SharedReads,
 }
 
 impl Feature {
@@ -80,7 +83,7 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
-            Self::TimersAfterEpoch | Self::MemoryBudgets => 10,
+            Self::TimersAfterEpoch | Self::MemoryBudgets | Self::SharedReads => 10,
         }
     }
 }

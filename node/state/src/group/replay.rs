@@ -313,6 +313,14 @@ impl GroupState {
         FollowCursor { after, record }
     }
 
+    /// Returns the cursor of a stream consumer that has read everything.
+    pub(super) fn follow_end(&self) -> FollowCursor {
+        FollowCursor {
+            after: self.position(),
+            record: self.records.dropped() + self.records.retained().len() as u64,
+        }
+    }
+
     /// Returns the next page of events and lifecycle records after the cursor, merged by position.
     #[must_use]
     pub fn follow_page(&self, query: &FollowQuery<'_>, cursor: FollowCursor) -> FollowPage {

@@ -34,6 +34,7 @@ mod released;
 mod retention;
 mod room_rules;
 mod script;
+mod shared_reads;
 mod sizes;
 mod slices;
 mod steps;

@@ -400,6 +400,22 @@ macro_rules! each_query {
             },
         );
         $check(state, &ChangedRooms { after });
+        let mut watched = WatchedRooms::default();
+        for bucket in WatchedRooms::buckets(NAMESPACES[0], ROOMS[0]) {
+            watched.set(bucket, true);
+        }
+        let (steps_max, bytes_max) = (100, 100);
+        $check(
+            state,
+            &RosterChanges {
+                after,
+                watched,
+                steps_max,
+                bytes_max,
+            },
+        );
+        let namespaces = NAMESPACES.map(Arc::from).to_vec();
+        $check(state, &ActiveTopics { after, namespaces });
         $check(state, &Inhabited);
         $check(state, &NamespaceSizes);
         $check(state, &WholeState);

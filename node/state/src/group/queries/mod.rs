@@ -8,8 +8,10 @@
 //! - `payloads`: the payloads that the log must keep, or that a gateway does not need.
 //! - `sessions`: sessions, lists of sockets, and revocations.
 //! - `rooms`: rosters and their changes, and lists of rooms and namespaces.
+//! - `rosters`: the changes of all watched rooms.
 //! - `scans`: which lists are too long for the runtime's threads.
 //! - `events`: the positions of events, for replays, history and streams.
+//! - `topics`: which streams a part of the log concerns.
 
 mod counts;
 mod events;
@@ -17,8 +19,10 @@ mod log;
 mod members;
 mod payloads;
 mod rooms;
+mod rosters;
 mod scans;
 mod sessions;
+mod topics;
 
 use std::sync::Arc;
 
@@ -42,11 +46,13 @@ pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
     RoomMembers, RoomNames, RoomUpdate, RosterMember, room_bucket,
 };
+pub use rosters::{ChangedRoster, NamespaceChanges, RosterChanges, WatchedRooms};
 pub use scans::{is_long_scan, may_scan};
 pub use sessions::{
     ConnectedSessions, FindSession, IsRevoked, ListedSocket, RecentRecords, RevocationOf,
     Revocations, Sockets,
 };
+pub use topics::{ActiveTopics, StreamActivity};
 
 /// A read of a group's whole state.
 pub trait Query: Send + Sync {
@@ -188,6 +194,8 @@ queries! {
     64 => RoomChanges: RoomUpdate,
     65 => ChangedMembers: Option<Vec<SocketId>>,
     66 => ChangedRooms: Option<Vec<u64>>,
+    67 => RosterChanges: Option<Vec<NamespaceChanges>>,
+    68 => ActiveTopics: StreamActivity,
     128 => NamespaceSizes: Vec<NamespaceCounts>,
     129 => WholeState: Bytes,
     130 => FenceStatus: (Fences, usize),

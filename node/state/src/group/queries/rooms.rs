@@ -9,11 +9,18 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::counts::NamespaceCounts;
 use super::members::{MembersPage, MembersQuery, contains_ignore_case};
+use crate::collections::Members;
 use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
 use crate::records::LifecycleKind;
-use crate::sessions::Member;
+use crate::sessions::{Member, Session};
+
+/// The most lifecycle records that are searched for the changes of one room: this number, plus
+/// [`SEARCHED_PER_MEMBER`] for each member. Beyond that, listing the members is cheaper. Otherwise
+/// each room would pay for the changes of all other rooms.
+const SEARCHED_MIN: usize = 256;
+const SEARCHED_PER_MEMBER: usize = 8;
 
 impl GroupState {
     /// Returns the names of the namespaces that have connected or away sessions, sorted.
@@ -80,6 +87,16 @@ pub struct RosterMember {
 
 wire_struct! { RosterMember { member, status } }
 
+impl RosterMember {
+    /// Returns the approximate size of the encoding, and of the contents in memory.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        const FIXED_BYTES: usize = 32;
+        let identity = self.identity.as_deref().map_or(0, str::len);
+        FIXED_BYTES + identity + self.data.len() + self.status.as_deref().map_or(0, <[u8]>::len)
+    }
+}
+
 impl Deref for RosterMember {
     type Target = Member;
 
@@ -128,7 +145,7 @@ impl RoomMembers {
 }
 
 /// Lists the sockets whose membership of a room has changed after a position. The result is `None`
-/// if those lifecycle records are no longer retained or not yet written.
+/// if those lifecycle records are no longer retained, not yet written, or too many to search.
 #[derive(Debug, Clone)]
 pub struct ChangedMembers {
     pub namespace: Arc<str>,
@@ -145,7 +162,7 @@ impl ChangedMembers {
 }
 
 /// Lists the [`room_bucket`]s of the rooms whose members may have changed after a position. The
-/// result is `None` if that is not known.
+/// result is `None` if that is not known. Gateways use it below `Feature::SharedReads`.
 #[derive(Debug, Clone, Copy)]
 pub struct ChangedRooms {
     pub after: Position,
@@ -165,9 +182,8 @@ impl ChangedRooms {
         if state.has_unrecorded_detach(self.after) || self.after < records.complete_after() {
             return None;
         }
-        let newest_first = records.retained().iter().rev();
         let (mut buckets, mut updated) = (BTreeSet::new(), BTreeSet::new());
-        for record in newest_first.take_while(|record| record.position > self.after) {
+        for record in state.records_after(self.after) {
             let namespace = &record.info.namespace;
             buckets.insert(room_bucket(namespace, &record.socket.to_string()));
             match &record.kind {
@@ -210,13 +226,8 @@ wire_enum! { RoomUpdate { 0 => Changes(changes), 1 => All(members) } }
 impl RoomChanges {
     pub(super) fn read(&self, state: &GroupState) -> RoomUpdate {
         let member = |id: &SocketId| {
-            let session = state.session_by_id(id)?;
-            (session.namespace == self.namespace && session.is_in(&self.room)).then(|| {
-                RosterMember {
-                    member: state.as_member(session),
-                    status: session.status.clone(),
-                }
-            })
+            let session = state.session_in(&self.namespace, &self.room, id)?;
+            Some(state.as_roster_member(session))
         };
         let changed = |after| state.changed_members(&self.namespace, &self.room, after);
         match self.after.and_then(changed) {
@@ -231,8 +242,29 @@ impl RoomChanges {
 }
 
 impl GroupState {
+    /// Returns a session, if it is a member of the room.
+    pub(super) fn session_in(
+        &self,
+        namespace: &str,
+        room: &str,
+        id: &SocketId,
+    ) -> Option<&Session> {
+        let session = self.session_by_id(id)?;
+        (*session.namespace == *namespace && session.is_in(room)).then_some(session)
+    }
+
+    pub(super) fn as_roster_member(&self, session: &Session) -> RosterMember {
+        RosterMember {
+            member: self.as_member(session),
+            status: session.status.clone(),
+        }
+    }
+
     fn changed_members(&self, namespace: &str, room: &str, at: Position) -> Option<Vec<SocketId>> {
-        if self.has_unrecorded_detach(at) {
+        let members = self.member_ids(namespace, Some(room));
+        let searched_max = SEARCHED_MIN + SEARCHED_PER_MEMBER * members.map_or(0, Members::len);
+        let later = self.records.retained().len() - self.records.count_through(at);
+        if later > searched_max || self.has_unrecorded_detach(at) {
             return None;
         }
         let query = FollowQuery {
@@ -240,7 +272,7 @@ impl GroupState {
             rooms: &[room.to_owned()],
             events: false,
             lifecycle: true,
-            // One page is enough, because retention bounds the number of records.
+            // The number of records is bounded, so one page is enough.
             limit: usize::MAX - 1,
             bytes_max: 0,
         };

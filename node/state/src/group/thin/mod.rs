@@ -23,9 +23,11 @@
 //! - **A header carries the small parts of the state:** the settings, the feature level, the
 //!   gateways' addresses and the session counts. A new gateway receives only this header, and the
 //!   IDs of private rooms that version 0.1.0 created. Those IDs have no check value.
-//! - **Presence costs one query for all idle rooms.** A mark says when any session last changed.
-//!   The gateway then asks which rooms have changed, and reads only those. Members use the same
-//!   query. One waiting room runs it for its group, and wakes the rooms that have changed.
+//! - **Presence costs one query for all rooms.** A mark says when any session last changed. The
+//!   gateway then asks for the changes of all rooms that it watches. Below feature level 10, it
+//!   asks which rooms have changed, and reads each of those.
+//! - **Idle streams share one query.** After a mark, the gateway asks which topics were active, and
+//!   wakes only their streams. Below feature level 10, it wakes all streams.
 //!
 //! Below feature level 8, every gateway holds the whole state. When the level reaches 8, a gateway
 //! without a Rust application discards the other nodes' sessions and keeps its clients.
