@@ -74,3 +74,4 @@ mod transport_upgrades;
 mod untrusted_users;
 mod versions;
 mod volatile;
+mod watchers;

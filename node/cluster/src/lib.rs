@@ -35,6 +35,8 @@ pub use cluster::Cluster;
 pub use cluster::startup::Startup;
 pub use fanout::requests::{AckArguments, CollectedAcks};
 pub use group::Group;
+pub use group::rosters::{RoomWatch, WatchFailure};
+pub use group::streams::IdleStream;
 pub use peers::api_requests::{ApiRequestHandler, NodeRequestError, request_node};
 pub use peers::backends::{BackendPeers, follow_backends, reach_backend};
 pub use peers::forward::Forwarder;

@@ -84,4 +84,4 @@ pub(crate) use socket::move_notice::MoveNotice;
 pub use socket::{Question, Socket};
 
 pub use crate::auth::Revocation;
-pub(crate) use roomcast_cluster::UnloggedClass;
+pub(crate) use roomcast_cluster::{RoomWatch, UnloggedClass, WatchFailure};

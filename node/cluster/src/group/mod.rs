@@ -1,8 +1,10 @@
 //! Wires up one Raft group on this node: replica, proposer, fan-out, leadership and lease.
 //!
-//! - `changed_rooms`: which rooms a gateway's presence must query.
+//! - `rosters`: keeps copies of rooms' member lists up to date.
+//! - `streams`: lets a stream sleep until an entry concerns it.
 
-mod changed_rooms;
+pub(crate) mod rosters;
+pub(crate) mod streams;
 
 use std::ops::Deref;
 use std::sync::{Arc, Weak};
@@ -48,7 +50,7 @@ use crate::replica::{Applied, Replica};
 use crate::socket::queue_shares::QueueShares;
 use crate::socket::unlogged::{QueueMemory, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket};
-use changed_rooms::RecentChanges;
+use rosters::Rosters;
 
 /// One Raft group on this node.
 #[derive(Debug)]
@@ -69,7 +71,7 @@ pub struct GroupParts {
     pub(crate) pending: Arc<PendingBatches>,
     pub history: Arc<History>,
     pub(crate) queries: Arc<Queries>,
-    pub(crate) recent_changes: RecentChanges,
+    rosters: Rosters,
     /// A human-readable reason why the group's leader rejects new events, if it does.
     refuses_events: RwLock<Option<String>>,
     progress: Arc<Progress>,
@@ -196,7 +198,7 @@ impl Group {
                 pending,
                 history,
                 queries,
-                recent_changes: RecentChanges::default(),
+                rosters: Rosters::default(),
                 refuses_events: RwLock::default(),
                 progress,
                 submissions,

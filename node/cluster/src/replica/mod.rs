@@ -6,6 +6,7 @@
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
+//! - `idle_streams`: wakes the streams that an entry concerns.
 //! - `losses`: reports the events that no member has any more.
 //! - `remote`: carries a read to another node, and its result back.
 //! - `shared`: values that concurrent reads share.
@@ -15,6 +16,7 @@
 
 pub(crate) mod apply_time;
 pub(crate) mod history;
+mod idle_streams;
 mod losses;
 pub(crate) mod queries;
 pub(crate) mod remote;
@@ -48,6 +50,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
 
 use apply_time::ApplyTime;
+use idle_streams::IdleStreams;
 use losses::Losses;
 use setting_changes::Changes;
 use updates::{UpdateBudget, Updates};
@@ -112,6 +115,8 @@ pub struct Replica {
     /// Every socket can reach the replica, so its large types are opaque to the compiler.
     state: Opaque<RwLock<LocalState>>,
     pub(crate) updates: Opaque<Updates>,
+    /// Lock it after the state, never before.
+    pub(crate) idle_streams: Opaque<parking_lot::Mutex<IdleStreams>>,
     /// The Raft log's epoch; 0 before the bootstrap entry.
     epoch: AtomicU64,
     effects: Opaque<mpsc::Sender<Applied>>,
@@ -158,6 +163,7 @@ impl Replica {
             holding: Holding::Member,
             state: Opaque::new(RwLock::default()),
             updates: Opaque::new(Updates::default()),
+            idle_streams: Opaque::new(parking_lot::Mutex::default()),
             epoch: AtomicU64::new(0),
             effects: Opaque::new(effects),
             queued_bytes: AtomicUsize::new(0),
@@ -340,6 +346,7 @@ impl Replica {
                 if self.holding == Holding::Member {
                     self.updates.applied(state, &entry);
                 }
+                self.idle_streams.lock().applied(state, &entry);
                 entry
             }
             Err(error) => {
@@ -361,6 +368,7 @@ impl Replica {
         probe!("gateway became thin with sessions", part.held_count() > 0);
         *self.state.write() = part;
         *self.state_bytes.lock() = StateBytes::default();
+        self.idle_streams.lock().wake_all();
         tracing::info!(
             group = self.group,
             "this gateway now holds only its own sessions"
@@ -437,6 +445,7 @@ impl StateMachine for Replica {
             let mut current = self.state.write();
             // Under the lock, so that a task that this wakes reads the new settings.
             self.changes.restored(state.current_settings());
+            self.idle_streams.lock().wake_all();
             std::mem::replace(&mut *current, state.into())
         };
         // Freeing a large state is slow too, and must not hold the state's lock.
@@ -484,6 +493,9 @@ impl StateMachine for Replica {
                 .store(state.epoch().unwrap_or(0), Ordering::Release);
             if let Some(origins) = origins {
                 self.changes.given(state.settings(), &origins);
+            }
+            if is_start {
+                self.idle_streams.lock().wake_all();
             }
             if let Some(former) = state.take_former() {
                 drop(edge::spawn_blocking(move || drop(former)));

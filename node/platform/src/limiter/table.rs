@@ -164,6 +164,14 @@ limits! {
             fairness: FairUpTo(PRESENCE_ROOMS_MAX),
             action: "`overloaded`", file: "src/pubsub/presence/permits.rs",
         }
+        PRESENCE_MEMORY: str {
+            name: "presence_memory", metric: LimitsReached,
+            counts: "Bytes of watched rooms: their members, subscriptions and pending changes",
+            capacity: Derived(|connections| connections / 2, "half of the pool `connections`"),
+            fairness: Fair,
+            action: "`overloaded`. A room that outgrows it ends its subscriptions with `more`.",
+            file: "src/pubsub/presence/memory.rs",
+        }
     }
 
     SERVICE_LIMITS {

@@ -436,6 +436,8 @@ metrics_table! {
         "Stream consumers rejected because this node reached its limit";
     Counter follower_gaps() "roomcast_follower_gaps_total"
         "Gaps reported to stream consumers because the next records were no longer retained";
+    Counter follower_reads() "roomcast_follower_reads_total"
+        "Pages that stream consumers have requested from the state, including empty ones";
     Gauge presence_rooms() "roomcast_presence_rooms"
         "Rooms whose presence this node tracks for clients";
     Counter presence_diffs(kind) "roomcast_presence_diffs_total"
@@ -443,6 +445,8 @@ metrics_table! {
          list)";
     Counter presence_encodings() "roomcast_presence_encodings_total"
         "Presence diffs and member lists that were encoded; all of their recipients share one";
+    Counter presence_reads(scope) "roomcast_presence_reads_total"
+        "Reads of the state for presence, by scope: group (all watched rooms at once) or room";
     Gauge lifecycle_records(group) "roomcast_lifecycle_records"
         "Retained session lifecycle records that stream consumers can read, by group";
     Counter subscribers_ended(limit) "roomcast_subscribers_ended_total"

@@ -4,19 +4,22 @@
 //! - `room`: the members and subscribers of one room.
 //! - `responses`: the member pages and changes that a subscription starts with.
 //! - `permits`: the limits on subscriptions and requests.
+//! - `memory`: the memory of one room.
 //! - `diff`: the net change between two log positions.
 //!
 //! `docs/reference/events.md` describes the protocol. Diffs are not logged, so a client that does
 //! not read may lose some. It detects the gap from the offsets and subscribes again. A subscription
 //! ends with the socket's connection.
 //!
-//! Each node runs one task per subscribed room. The task reads the room's replicated lifecycle
-//! records, so a burst of changes costs one diff per interval, whatever its size. The task sleeps
-//! while its room does not change.
+//! Each node runs one task per subscribed room. It gets the room's net changes from a read that all
+//! rooms of the Raft group share (`node/cluster/src/group/rosters/`), so a burst of changes costs
+//! one diff per interval, whatever its size. The task sleeps until its room changes, a request
+//! arrives or a subscriber disconnects.
 
 mod room;
 
 mod diff;
+mod memory;
 mod permits;
 mod responses;
 
@@ -26,6 +29,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use memory::RoomMemory;
 use parking_lot::Mutex;
 use permits::{PresenceLimits, UserPermits};
 use responses::{Responses, Start};
@@ -151,12 +155,15 @@ impl Presence {
             return Room::reject(Request::Subscribe(subscribe), OperationError::Overloaded);
         };
         if !subscriptions.rooms.contains_key(&key) {
-            let slot = match subscriptions.limits.reserve_room(socket) {
-                Ok(slot) => slot,
+            let (io, limits) = (socket.io(), &mut subscriptions.limits);
+            let slot = limits.reserve_room(socket);
+            let reserved = slot.and_then(|slot| Ok((slot, limits.reserve_memory(&io)?)));
+            let (slot, memory) = match reserved {
+                Ok(reserved) => reserved,
                 Err(refusal) => return reply(Some(subscribe.ack), Err(refusal)),
             };
             metrics::presence_rooms().increment(1.0);
-            let sender = self.spawn(key.clone(), socket.io());
+            let sender = self.spawn(key.clone(), io, memory);
             subscriptions.rooms.insert(key.clone(), (sender, slot));
         }
         let queued = Box::new((Request::Subscribe(subscribe), share));
@@ -175,35 +182,39 @@ impl Presence {
     }
 
     /// Starts a room's task.
-    fn spawn(&self, key: Key, io: Io) -> mpsc::Sender<Queued> {
+    fn spawn(&self, key: Key, io: Io, memory: RoomMemory) -> mpsc::Sender<Queued> {
         let (sender, requests) = mpsc::channel(limits::PRESENCE_REQUESTS_MAX);
         let presence = self.clone();
-        edge::spawn(async move { presence.serve(key, io, requests).await });
+        let room = Room::new(io, key.1.clone(), self.authorizer.clone(), memory);
+        edge::spawn(async move { presence.serve(key, room, requests).await });
         sender
     }
 
     /// Runs a room's task. Requests are handled between two diffs.
-    async fn serve(&self, key: Key, io: Io, mut requests: mpsc::Receiver<Queued>) {
-        let mut room = Room::new(io, key.1.clone(), self.authorizer.clone());
+    async fn serve(&self, key: Key, mut room: Room, mut requests: mpsc::Receiver<Queued>) {
         let mut ticks = tokio::time::interval(limits::PRESENCE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let first = tokio::select! {
                 biased;
                 first = requests.recv() => first,
-                _ = timeout(limits::PRESENCE_QUIET_INTERVAL, room.changed()) => None,
+                () = room.changed() => None,
             };
             ticks.tick().await;
             // Take the requests before reading the state, so that a response includes everything
             // that its client has already seen.
             let rest = std::iter::from_fn(|| requests.try_recv().ok());
-            let pending: Vec<_> = first.into_iter().chain(rest).map(|it| *it).collect();
-            let is_current = room.catch_up(!pending.is_empty()).await;
+            let pending: Vec<_> = first
+                .into_iter()
+                .chain(rest)
+                .map(|queued| *queued)
+                .collect();
+            let caught_up = room.catch_up(!pending.is_empty()).await;
             let mut responses = Responses::default();
             for (request, _share) in pending {
-                match is_current {
-                    true => room.take(request, &mut responses).await,
-                    false => room.take_without_members(request),
+                match caught_up {
+                    Ok(()) => room.take(request, &mut responses).await,
+                    Err(failure) => room.take_without_members(request, failure),
                 }
                 consume_budget().await;
             }

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use roomcast_platform::limiter::{
     Limiter, NamespaceKey, Owner, Permit, SocketKey, User, UserInNamespace, table,
 };
+use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_types::limits;
 
 use super::Key;
+use super::memory::RoomMemory;
 use crate::pubsub::authorizer::ConnectionId;
 use crate::pubsub::reply::{Code, Refusal};
-use crate::socketio::Socket;
+use crate::socketio::{Io, Socket};
 
 /// One unit of a user's share of a namespace, and of its share of all namespaces.
 pub(super) type UserPermits = (Permit<UserInNamespace>, Permit<User>);
@@ -30,6 +32,8 @@ pub(super) struct PresenceLimits {
     requests_per_user_total: Arc<Limiter<User>>,
     /// The tracked rooms. The first subscription creates the limiter.
     rooms: Option<Arc<Limiter<NamespaceKey>>>,
+    /// The bytes of the tracked rooms. The first subscription creates the limiter.
+    memory: Option<Arc<Pool>>,
 }
 
 /// The permits that a new subscription needs in addition to those that its socket and user hold.
@@ -50,12 +54,19 @@ impl Default for PresenceLimits {
             requests_per_user: table::PRESENCE_REQUESTS_PER_USER.limiter(),
             requests_per_user_total: table::PRESENCE_REQUESTS_PER_USER_TOTAL.limiter(),
             rooms: None,
+            memory: None,
         }
     }
 }
 
 fn refusal(limit: &str, max: usize) -> Refusal {
     let message = format!("the limit of {max} {} is reached", limit.replace('_', " "));
+    Refusal::new(Code::Overloaded, message)
+}
+
+/// The refusal of a subscription that does not fit in the memory.
+pub(super) fn no_memory() -> Refusal {
+    let message = "this node has no memory for more presence subscriptions of this namespace";
     Refusal::new(Code::Overloaded, message)
 }
 
@@ -133,6 +144,12 @@ impl PresenceLimits {
         })
     }
 
+    /// Takes the memory for a room that the node does not track yet.
+    pub(super) fn reserve_memory(&mut self, io: &Io) -> Result<RoomMemory, Refusal> {
+        let new = || table::PRESENCE_MEMORY.limiter_from(io.connections_pool().capacity());
+        RoomMemory::reserve(self.memory.get_or_insert_with(new), io).ok_or_else(no_memory)
+    }
+
     /// Records that a socket subscribes to a room.
     pub(super) fn add(&mut self, socket: &Socket, key: Key, permits: SubscriptionPermits) {
         let Some(permit) = permits.of_socket else {
@@ -159,6 +176,12 @@ impl PresenceLimits {
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.subscriptions.is_empty() && self.watched.is_empty()
+        let holds_memory = self.memory.as_ref().is_some_and(|pool| pool.used() > 0);
+        self.subscriptions.is_empty() && self.watched.is_empty() && !holds_memory
+    }
+
+    #[cfg(test)]
+    pub(super) fn memory(&self) -> Arc<Pool> {
+        Arc::clone(self.memory.as_ref().expect("a room has been watched"))
     }
 }

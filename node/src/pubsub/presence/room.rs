@@ -6,16 +6,20 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
-use roomcast_state::queries::{RoomChanges, RoomUpdate, RosterMember};
+use roomcast_state::queries::{RoomUpdate, RosterMember};
 use roomcast_types::ids::SocketId;
 use roomcast_types::json_object::JsonObject;
+use roomcast_types::limits;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::diff::{Diff, diff_fields};
+use super::memory::RoomMemory;
+use super::permits::no_memory;
 use super::responses::{Listing, Responses, Start};
 use crate::auth::policy::Rights;
 use crate::pubsub::authorizer::{Authorizer, ConnectionId};
 use crate::pubsub::reply::{Code, Refusal, reply};
-use crate::socketio::{Ack, Io, MoveNotice, OperationError, Socket};
+use crate::socketio::{Ack, Io, MoveNotice, OperationError, RoomWatch, Socket, WatchFailure};
 
 /// A client's request to a room's task.
 #[derive(Debug)]
@@ -65,6 +69,8 @@ struct Subscriber {
     /// gap.
     behind: bool,
     _notice: MoveNotice,
+    /// Wakes the room when the socket is gone.
+    _waker: AbortOnDropHandle<()>,
 }
 
 /// A room that has presence subscribers on this node.
@@ -74,11 +80,16 @@ pub(super) struct Room {
     name: String,
     /// The members as of the last diff.
     members: BTreeMap<SocketId, RosterMember>,
+    /// The sum of their [`RosterMember::bytes`].
+    content_bytes: usize,
     /// The offset of the last diff.
     end: Offset,
-    /// The offset at which the members were last current; `None` before the first read.
-    read: Option<Offset>,
-    /// That offset and the number of members, for the subscribers that move to another node.
+    watch: RoomWatch,
+    /// Whether `members` has been read from `watch`.
+    is_read: bool,
+    memory: RoomMemory,
+    /// The offset of the last update and the number of members, for the subscribers that move to
+    /// another node.
     latest: Arc<Mutex<(Offset, usize)>>,
     subscribers: BTreeMap<ConnectionId, Subscriber>,
     /// Connections whose subscription has ended or was rejected.
@@ -89,7 +100,12 @@ pub(super) struct Room {
 
 impl Room {
     /// Creates a room whose members [`Self::catch_up`] will read.
-    pub(super) fn new(io: Io, name: String, authorizer: Option<Authorizer>) -> Self {
+    pub(super) fn new(
+        io: Io,
+        name: String,
+        authorizer: Option<Authorizer>,
+        memory: RoomMemory,
+    ) -> Self {
         let end = Offset {
             epoch: 0,
             index: 0,
@@ -98,7 +114,10 @@ impl Room {
         Self {
             members: BTreeMap::new(),
             end,
-            read: None,
+            content_bytes: 0,
+            watch: io.watch_room(&name, memory.pool()),
+            is_read: false,
+            memory,
             latest: Arc::new(Mutex::new((end, 0))),
             subscribers: BTreeMap::new(),
             ended: Vec::new(),
@@ -119,43 +138,61 @@ impl Room {
         std::mem::take(&mut self.ended)
     }
 
-    /// Waits until [`Self::catch_up`] may have something to send.
-    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<'_> {
-        let has_lagging = self.subscribers.values().any(|it| it.behind);
-        let (io, name, read) = (&self.io, &self.name, self.read.filter(|_| !has_lagging));
-        async move {
-            if let Some(read) = read {
-                io.room_changed(name, read).await;
-            }
+    /// Waits until [`Self::catch_up`] may have something to do.
+    pub(super) async fn changed(&self) {
+        if !self
+            .subscribers
+            .values()
+            .any(|subscriber| subscriber.behind)
+        {
+            self.watch.changed().await;
         }
     }
 
-    /// Sends a diff if the membership has changed, and drops subscribers that are gone. Returns
-    /// whether the members are current.
+    /// Sends a diff if the membership has changed, and drops subscribers that are gone. The members
+    /// are current unless it fails.
     ///
     /// The node learns of changes with a delay. `has_requests` makes it ask.
-    pub(super) async fn catch_up(&mut self, has_requests: bool) -> bool {
-        let unchanged = match self.read {
-            Some(read) if !has_requests => self.io.unchanged_through(&self.name, read).await,
-            _ => None,
-        };
-        if let Some(through) = unchanged {
-            self.read = unchanged;
-            self.latest.lock().0 = through;
+    pub(super) async fn catch_up(&mut self, has_requests: bool) -> Result<(), WatchFailure> {
+        let updated = self.update(has_requests).await;
+        if updated == Err(WatchFailure::TooLarge) {
+            self.give_up();
         }
-        let is_current = unchanged.is_some() || self.update().await.is_ok();
         let (members, ended) = (&self.members, &mut self.ended);
         self.subscribers.retain(|connection_id, subscriber| {
             let has_gone = subscriber.socket.is_gone();
-            let has_left =
-                subscriber.audience == Audience::Members && !members.contains_key(&connection_id.0);
+            let has_left = updated.is_ok()
+                && subscriber.audience == Audience::Members
+                && !members.contains_key(&connection_id.0);
             if has_gone || has_left {
                 ended.push(*connection_id);
             }
             !(has_gone || has_left)
         });
         self.notify_lagging();
-        is_current
+        self.memory.set(self.bytes(0));
+        updated
+    }
+
+    /// Returns the memory of the room with so many more subscribers.
+    fn bytes(&self, new_subscribers: usize) -> usize {
+        let subscribers = self.subscribers.len() + new_subscribers;
+        limits::PRESENCE_ROOM_BYTES
+            + subscribers * limits::PRESENCE_SUBSCRIBER_BYTES
+            + self.io.roster_bytes(self.members.len(), self.content_bytes)
+    }
+
+    /// Frees the members, and ends the subscriptions. A subscriber stays until it is notified.
+    fn give_up(&mut self) {
+        (self.members, self.content_bytes) = (BTreeMap::new(), 0);
+        self.watch.forget_copy();
+        self.is_read = false;
+        let (name, ended) = (&self.name, &mut self.ended);
+        self.subscribers.retain(|connection_id, subscriber| {
+            subscriber.behind = !ask_to_resubscribe(&subscriber.socket, name, &self.latest);
+            ended.extend((!subscriber.behind).then_some(*connection_id));
+            subscriber.behind
+        });
     }
 
     /// Drops subscribers that have lost the `presence` right since they subscribed. Their clients
@@ -176,18 +213,37 @@ impl Room {
     }
 
     /// Reads the changes of the members, and sends their diff.
-    async fn update(&mut self) -> Result<(), OperationError> {
-        self.io.take_turn(1 + self.subscribers.len() / 16).await;
-        let query = RoomChanges {
-            namespace: self.io.namespace().into(),
-            room: self.name.clone(),
-            after: self.read.and_then(|read| self.io.position_of(read)),
+    async fn update(&mut self, has_requests: bool) -> Result<(), WatchFailure> {
+        if has_requests {
+            self.watch.refresh().await?;
+        }
+        let units = self.subscribers.len() / limits::PRESENCE_ITEMS_PER_UNIT;
+        self.io.take_turn(1 + units).await;
+        let Some((now, update)) = self.watch.read().await? else {
+            return Ok(());
         };
-        let (now, update) = self.io.query(query).await?;
-        match (self.read.replace(now), update) {
-            (None, RoomUpdate::All(members)) => (self.members, self.end) = (by_id(members), now),
+        let count = match &update {
+            RoomUpdate::Changes(changes) => changes.len(),
+            RoomUpdate::All(members) => members.len(),
+        };
+        if count >= limits::PRESENCE_ITEMS_PER_UNIT {
+            self.io
+                .take_turn(count / limits::PRESENCE_ITEMS_PER_UNIT)
+                .await;
+        }
+        match (std::mem::replace(&mut self.is_read, true), update) {
+            (false, RoomUpdate::All(members)) => {
+                self.replace_members(by_id(members));
+                self.end = now;
+                if !self.memory.admit(self.bytes(0)) {
+                    return Err(WatchFailure::TooLarge);
+                }
+            }
             (_, update) => {
                 let diff = self.apply(update);
+                if !self.memory.resize(self.bytes(0)) {
+                    return Err(WatchFailure::TooLarge);
+                }
                 if !diff.is_empty() {
                     self.drop_unpermitted();
                     self.send_diff(diff, now);
@@ -198,19 +254,26 @@ impl Room {
         Ok(())
     }
 
+    fn replace_members(&mut self, members: BTreeMap<SocketId, RosterMember>) {
+        self.content_bytes = members.values().map(RosterMember::bytes).sum();
+        self.members = members;
+    }
+
     fn apply(&mut self, update: RoomUpdate) -> Diff {
         let mut diff = Diff::default();
         match update {
             RoomUpdate::Changes(changes) => {
                 for (id, member) in changes {
                     diff.note(self.members.get(&id), member.as_ref());
-                    match member {
+                    self.content_bytes += member.as_ref().map_or(0, RosterMember::bytes);
+                    let before = match member {
                         Some(member) => self.members.insert(id, member),
                         None => self.members.remove(&id),
                     };
+                    self.content_bytes -= before.as_ref().map_or(0, RosterMember::bytes);
                 }
             }
-            // The lifecycle records have a gap, so compare the full lists.
+            // The changes are not known, so compare the full lists.
             RoomUpdate::All(members) => {
                 let members = by_id(members);
                 let before = self.members.values();
@@ -219,7 +282,7 @@ impl Room {
                 for (id, member) in &members {
                     diff.note(self.members.get(id), Some(member));
                 }
-                self.members = members;
+                self.replace_members(members);
             }
         }
         diff
@@ -263,11 +326,16 @@ impl Room {
     pub(super) async fn take(&mut self, request: Request, responses: &mut Responses) {
         match request {
             Request::End { connection_id, .. } => {
-                self.subscribers.remove(&connection_id);
+                self.unsubscribe(&connection_id);
                 request.ended();
             }
             Request::Subscribe(subscribe) => self.subscribe(subscribe, responses).await,
         }
+    }
+
+    fn unsubscribe(&mut self, connection_id: &ConnectionId) {
+        self.subscribers.remove(connection_id);
+        self.memory.set(self.bytes(0));
     }
 
     async fn subscribe(&mut self, subscribe: Subscribe, responses: &mut Responses) {
@@ -286,6 +354,10 @@ impl Room {
             );
             return reply(Some(ack), Err(refusal));
         }
+        if !self.subscribers.contains_key(&connection_id) && !self.memory.admit(self.bytes(1)) {
+            self.ended.push(connection_id);
+            return reply(Some(ack), Err(no_memory()));
+        }
         let listing = Listing {
             io: &self.io,
             room: &self.name,
@@ -302,6 +374,7 @@ impl Room {
             self.ended.push(connection_id);
         } else {
             let subscriber = Subscriber {
+                _waker: socket.wake_when_gone(&self.watch),
                 socket,
                 audience,
                 behind: false,
@@ -312,10 +385,10 @@ impl Room {
     }
 
     /// Handles a request while the members cannot be read.
-    pub(super) fn take_without_members(&mut self, request: Request) {
-        match &request {
+    pub(super) fn take_without_members(&mut self, request: Request, failure: WatchFailure) {
+        match request {
             Request::End { connection_id, .. } => {
-                self.subscribers.remove(connection_id);
+                self.unsubscribe(&connection_id);
                 request.ended();
             }
             Request::Subscribe(subscribe) => {
@@ -323,7 +396,11 @@ impl Room {
                 if !self.subscribers.contains_key(&connection_id) {
                     self.ended.push(connection_id);
                 }
-                Self::reject(request, OperationError::Unavailable);
+                let refusal = match failure {
+                    WatchFailure::TooLarge => no_memory(),
+                    WatchFailure::Read(_) => OperationError::Unavailable.into(),
+                };
+                reply(Some(subscribe.ack), Err(refusal));
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::FutureExt;
 use roomcast_state::queries::{RoomChanges, RoomUpdate};
 use roomcast_types::limits;
 use serde_json::{Value, json};
@@ -431,30 +432,84 @@ async fn a_status_is_listed_separately_from_the_data_and_has_a_size_limit() {
 }
 
 #[tokio::test]
-async fn a_change_wakes_only_its_room_whichever_room_runs_the_query() {
+async fn a_change_wakes_only_the_watch_of_its_room() {
     let node = node().await;
     let mut ann = client(&node, "ann", None).await;
     let io = Io::new(Arc::clone(&node.cluster), "/".into());
-    let query = RoomChanges {
-        namespace: "/".into(),
-        room: "a".to_owned(),
-        after: None,
-    };
-    // Changes are known only from the first call on.
-    let (before, _) = io.query(query.clone()).await.unwrap();
-    io.unchanged_through("a", before).await;
-    let (read, _) = io.query(query).await.unwrap();
-    let tasks = ["a", "b", "c", "d", "quiet"].map(|room| {
-        let io = io.clone();
-        tokio::spawn(async move { io.room_changed(room, read).await })
-    });
-    // `a` runs the query until it is cancelled, and `b` until it changes.
-    for (room, index) in [("c", 2), ("b", 1), ("d", 3)] {
+    let mut tasks = Vec::new();
+    for room in ["a", "b", "quiet"] {
+        let mut watch = io.watch_room(room, io.connections_pool());
+        watch.read().await.unwrap().expect("the first update");
+        watch.refresh().await.unwrap();
+        tasks.push(tokio::spawn(async move { watch.changed().await }));
+    }
+    for (index, room) in ["a", "b"].into_iter().enumerate() {
+        assert!(!tasks[index].is_finished());
         ann.ask(&format!(r#"["join","{room}"]"#)).await;
         node.until(room, |_| tasks[index].is_finished()).await;
-        tasks[0].abort();
     }
-    assert!(!tasks[4].is_finished());
-    tasks[4].abort();
+    assert!(!tasks[2].is_finished());
+    tasks[2].abort();
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_list_of_several_pages_is_exact_although_the_room_changes_meanwhile() {
+    const PEOPLE: usize = 300;
+    let node = node().await;
+    let status = format!(r#"["status","{}"]"#, "x".repeat(1000));
+    let mut crowd = Vec::new();
+    for number in 0..PEOPLE {
+        crowd.push(client(&node, &format!("p{number}"), Some("r")).await);
+        crowd[number].ask(&status).await;
+    }
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
+    let mut watch = io.watch_room("r", io.connections_pool());
+    // The read waits for its turn after the first page.
+    io.take_turn(limits::ROUND_UNITS).await;
+    let mut read = Box::pin(watch.read());
+    assert!(read.as_mut().now_or_never().is_none());
+    for (wire, request) in crowd
+        .iter_mut()
+        .zip([r#"["leave","r"]"#, r#"["status",1]"#].repeat(5))
+    {
+        wire.ask(request).await;
+    }
+    let query = RoomChanges {
+        namespace: "/".into(),
+        room: "r".to_owned(),
+        after: None,
+    };
+    let (_, expected) = io.query(query).await.unwrap();
+    assert_eq!(read.await.unwrap().unwrap().1, expected);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_subscription_that_does_not_fit_is_rejected_and_a_room_that_outgrows_its_share_ends() {
+    let handler = Pubsub::default();
+    let node = Node::start(Namespaces::closed().open("/", handler.clone())).await;
+    let mut watcher = client(&node, "watcher", None).await;
+    let mut ann = client(&node, "ann", None).await;
+    let connections = &node.cluster.memory().connections;
+    let before = connections.used();
+    Kept::ask(&mut watcher).await;
+    let pool = handler.presence.subscriptions.lock().limits.memory();
+    let bytes = limits::PRESENCE_ROOM_BYTES + limits::PRESENCE_SUBSCRIBER_BYTES;
+    assert_eq!((pool.used(), connections.used() - before), (bytes, bytes));
+
+    let full = pool.charge("/", pool.capacity() / 5 * 4);
+    for request in [r#"["presence","other"]"#, r#"["presence","r"]"#] {
+        assert_eq!(ann.ask(request).await["error"]["code"], "overloaded");
+    }
+    Kept::ask(&mut watcher).await;
+    ann.ask(r#"["join","r"]"#).await;
+    assert_eq!(event(&mut watcher).await["more"], true);
+    node.until("an end", |_| pool.used() == full.amount()).await;
+    drop(full);
+    assert_eq!(Kept::ask(&mut watcher).await.members.len(), 1);
+    drop(watcher);
+    node.until("free memory", |_| handler.presence.is_empty())
+        .await;
     node.end().await;
 }

@@ -1,12 +1,13 @@
 //! Streams a namespace's events and socket lifecycle records, exactly once and in log order.
 //!
-//! The stream is read from the replicated state and the log, at the pace of the consumer.
+//! The stream is read from the replicated state and the log, at the pace of the consumer. A stream
+//! that has read everything sleeps until an entry concerns it, or until its next marker is due.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_cluster::{Group, Wait};
+use roomcast_cluster::{Group, IdleStream, Wait};
 use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
@@ -15,14 +16,13 @@ use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
 use roomcast_state::{Fence, FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::history::entry_bytes;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
-/// The pause after an empty page on a thin gateway, where each page costs a call to a replica.
+/// The pause before a thin gateway repeats an empty page, because each costs a call to a replica.
 const THIN_PAUSE: Duration = Duration::from_millis(25);
 
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
@@ -103,8 +103,8 @@ pub struct Follow {
     cursor: Option<FollowCursor>,
     /// The rest of the current page.
     items: VecDeque<(Followed, Source)>,
-    /// The index of the last applied entry.
-    applied: watch::Receiver<u64>,
+    /// Set while the stream has read everything. It then supplies the next `cursor`.
+    idle: Option<IdleStream>,
     /// When the next progress marker is due.
     mark_at: Instant,
     _permit: FollowPermit,
@@ -162,7 +162,7 @@ impl Io {
         };
         let group = Arc::clone(self.group());
         Ok(Follow {
-            applied: group.applied(),
+            idle: None,
             group,
             namespace: Arc::clone(&self.namespace),
             options,
@@ -191,11 +191,14 @@ impl Follow {
             if let Some(followed) = self.items.pop_front() {
                 return Ok(followed);
             }
+            if let Some(idle) = &mut self.idle {
+                self.cursor = Some(idle.wait(self.mark_at).await);
+                self.idle = None;
+            }
             let Some(cursor) = self.cursor else {
                 self.start().await?;
                 continue;
             };
-            self.applied.mark_unchanged();
             let found = self.find(StreamFrom::Cursor(cursor)).await?;
             match found.page {
                 FollowPage::Gap(_) => self.gap(found.cursor),
@@ -207,8 +210,7 @@ impl Follow {
                     if items.is_empty() && next.after < cursor.after {
                         self.catch_up(cursor.after).await?;
                     } else if items.is_empty() {
-                        self.cursor = Some(next);
-                        self.wait(next.after).await?;
+                        self.rest_at(next).await;
                     } else if let Some(read) = self.read(items, is_split, cursor).await? {
                         self.items = read;
                         self.cursor = Some(next);
@@ -219,14 +221,19 @@ impl Follow {
         }
     }
 
-    async fn find(&self, from: StreamFrom) -> Result<StreamPage, OperationError> {
-        let query = Stream {
+    fn query(&self, from: StreamFrom) -> Stream {
+        Stream {
             namespace: Arc::clone(&self.namespace),
             rooms: self.options.rooms.clone(),
             events: self.options.events,
             lifecycle: self.options.lifecycle,
             from,
-        };
+        }
+    }
+
+    async fn find(&self, from: StreamFrom) -> Result<StreamPage, OperationError> {
+        metrics::follower_reads().increment(1);
+        let query = self.query(from);
         let (_, found) = self.group.query_for(&self.namespace, query).await?;
         if self.group.epoch() != self.epoch {
             // The log was rolled back, so the cursor may name a discarded position.
@@ -242,8 +249,8 @@ impl Follow {
 
     /// Finds the start position, and queues the initial marker or gap.
     async fn start(&mut self) -> Result<(), OperationError> {
-        let group = &self.group;
-        let bootstrapped = self.applied.wait_for(|_| group.epoch() != 0);
+        let (group, mut applied) = (&self.group, self.group.applied());
+        let bootstrapped = applied.wait_for(|_| group.epoch() != 0);
         let bootstrapped = tokio::time::timeout(limits::READ_WAIT_DEADLINE, bootstrapped);
         if !bootstrapped.await.is_ok_and(|waited| waited.is_ok()) {
             return Err(OperationError::Unavailable);
@@ -303,23 +310,19 @@ impl Follow {
         has_reached.then_some(()).ok_or(OperationError::Unavailable)
     }
 
-    /// Waits for entries after `delivered`, or queues a progress marker when one is due.
-    async fn wait(&mut self, delivered: Position) -> Result<(), OperationError> {
-        // Unrelated entries may arrive continuously, and must not delay the marker.
-        if Instant::now() < self.mark_at {
-            if self.group.history.consensus.is_thin(self.group.id) {
-                tokio::time::sleep(THIN_PAUSE).await;
-            }
-            let more = tokio::time::timeout_at(self.mark_at, self.applied.changed());
-            match more.await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(_)) => return Err(OperationError::Unavailable),
-                Err(_) => {}
-            }
+    /// Handles an empty page that ends at `cursor`: queues a progress marker if one is due, and
+    /// makes the stream idle.
+    async fn rest_at(&mut self, cursor: FollowCursor) {
+        self.cursor = Some(cursor);
+        if Instant::now() >= self.mark_at {
+            self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
+            self.push(cursor.after, What::Mark);
         }
-        self.mark_at = Instant::now() + limits::FOLLOW_MARK_EVERY;
-        self.push(delivered, What::Mark);
-        Ok(())
+        let query = self.query(StreamFrom::Cursor(cursor));
+        self.idle = self.group.idle_stream(&query, cursor);
+        if self.idle.is_none() && self.group.history.consensus.is_thin(self.group.id) {
+            tokio::time::sleep(THIN_PAUSE).await;
+        }
     }
 
     /// Loads the events of a page. Returns `None` if they are no longer retained, which is a gap.

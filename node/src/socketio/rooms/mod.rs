@@ -6,7 +6,7 @@
 //! - `join_replay`: joins with a starting point.
 //! - `boundary`: offsets that lie between two events.
 //! - `follow`: streams events and lifecycle records.
-//! - `roster`: room snapshots for presence.
+//! - `roster`: statuses, watches and local events for presence.
 //! - `room_token`: joins a room with a room token.
 
 pub(crate) mod boundary;

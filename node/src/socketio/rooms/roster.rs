@@ -1,14 +1,17 @@
-//! Support for presence: a socket's status, and unlogged events for individual local sockets.
+//! Support for presence: a socket's status, watches of rooms, and unlogged events for individual
+//! local sockets.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_cluster::{Stamped, offset, socket_ref};
+use roomcast_cluster::{RoomWatch, Stamped, socket_ref};
+use roomcast_platform::memory::Pool;
 use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
 use roomcast_state::{Event, Feature, Source};
 use roomcast_types::ids::Position;
 use serde::Serialize;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::socketio::arguments;
 use crate::socketio::io::Io;
@@ -24,24 +27,28 @@ impl Socket {
         let kind = Kind::SetStatus(SetStatus { socket, status });
         is_supported.then(|| self.operation(kind))
     }
+
+    /// Wakes a watch when this socket is gone, unless the result has been dropped.
+    pub(crate) fn wake_when_gone(&self, watch: &RoomWatch) -> AbortOnDropHandle<()> {
+        watch.wake_after(Arc::clone(&self.local))
+    }
 }
 
 impl Io {
-    /// Returns the offset up to which a room's members have not changed after `read`, or `None` if
-    /// they may have.
-    pub(crate) async fn unchanged_through(&self, room: &str, read: Offset) -> Option<Offset> {
-        let (room, after) = ((self.namespace(), room), self.position_of(read)?);
-        let through = self.group().unchanged_through(room, after).await?;
-        Some(offset(read.epoch, through))
+    /// Starts to watch a room's members. Changes that wait for the caller are charged to `memory`.
+    pub(crate) fn watch_room(&self, room: &str, memory: &Arc<Pool>) -> RoomWatch {
+        let (namespace, memory) = (Arc::clone(&self.namespace), Arc::clone(memory));
+        self.group().watch_room(namespace, room.into(), memory)
     }
 
-    /// Waits until a room's members may have changed after `read`.
-    pub(crate) async fn room_changed(&self, room: &str, read: Offset) {
-        if let Some(after) = self.position_of(read) {
-            self.group()
-                .room_changed((self.namespace(), room), after)
-                .await;
-        }
+    /// Returns the memory of a copy of so many members.
+    pub(crate) fn roster_bytes(&self, count: usize, content_bytes: usize) -> usize {
+        self.group().roster_bytes(count, content_bytes)
+    }
+
+    /// Returns the pool for the lasting memory of this node's clients.
+    pub(crate) fn connections_pool(&self) -> &Arc<Pool> {
+        &self.cluster.memory().connections
     }
 
     /// Returns this node's `memory_limit` in bytes.

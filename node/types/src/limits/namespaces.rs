@@ -7,17 +7,27 @@
 //! `rooms_per_namespace` counts the rooms of a node's pending operations. Other nodes cannot see
 //! them, so they are limited to 1/32.
 
-use std::time::Duration;
-
 /// An identity's share of all namespaces, as a multiple of its share of one. Two customers can
 /// have users with the same identity, and one user can connect to many namespaces.
 pub const IDENTITY_SHARES: usize = 2;
 /// One namespace's unlogged events in the reserve of a queue. Further ones are dropped.
 pub const UNLOGGED_RESERVE_PER_NAMESPACE_MAX: usize = super::RELAY_QUEUE_MAX / 8;
-/// Stream consumers of all namespaces on this node. Each one examines every entry of its group.
+/// Stream consumers of all namespaces on this node. Each one buffers a page.
 pub const FOLLOWERS_PER_NODE_MAX: usize = 2 * super::FOLLOWERS_MAX;
-/// How often a presence room without changes looks for subscribers that have disconnected.
-pub const PRESENCE_QUIET_INTERVAL: Duration = Duration::from_secs(1);
+/// The records and rooms that one read for all watched rooms examines: about 20,000 changes of one
+/// namespace, in some 20 ms. Above its share, a namespace's rooms are read separately.
+pub const PRESENCE_READ_STEPS_MAX: usize = 128 * 1024;
+/// The bytes of members in the result of that read: 2,000 of the largest statuses. A room whose
+/// members exceed the namespace's share is read separately.
+pub const PRESENCE_READ_BYTES_MAX: usize = 2 << 20;
+/// Copying so many members, or sending a diff to so many sockets, costs one unit of admission.
+pub const PRESENCE_ITEMS_PER_UNIT: usize = 16;
+/// The memory of a watched room without members: its task, its channel and its first tree nodes.
+pub const PRESENCE_ROOM_BYTES: usize = 6 * 1024;
+/// The memory of one subscription: its socket handle, its permits and the task that awaits its end.
+pub const PRESENCE_SUBSCRIBER_BYTES: usize = 1024;
+/// The memory of one member of a watched room in a half-full tree, without its contents.
+pub const PRESENCE_MEMBER_BYTES: usize = 224;
 
 /// The presence rooms of all namespaces on a node with this `memory-limit`.
 #[must_use]
