@@ -23,7 +23,7 @@ impl AckPools {
     pub(crate) fn new(requests: &Arc<Pool>) -> Self {
         Self {
             requests: Arc::clone(requests),
-            shares: table::ACKNOWLEDGEMENTS.limiter_from(requests.capacity()),
+            shares: requests.derive(&table::ACKNOWLEDGEMENTS),
         }
     }
 

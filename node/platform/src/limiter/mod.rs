@@ -22,8 +22,8 @@ mod waiting;
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 pub use limit::Limit;
@@ -56,6 +56,8 @@ struct Holdings<O: Owner + ?Sized> {
     rejected_at: Option<Instant>,
     /// The most that one owner has recently held, that owner, and when.
     peak: Option<(usize, O::Key, Instant)>,
+    /// The limiters whose capacity follows this one.
+    derived: Vec<Weak<Limiter<O>>>,
 }
 
 impl<O: Owner + ?Sized> Holdings<O> {
@@ -86,6 +88,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
                 waiting: Waiting::default(),
                 rejected_at: None,
                 peak: None,
+                derived: Vec::new(),
             }),
         })
     }
@@ -107,6 +110,19 @@ impl<O: Owner + ?Sized> Limiter<O> {
         let holdings = &mut *self.holdings.lock();
         self.capacity.store(self.limit.capacity_from(base), Relaxed);
         self.serve_turns(holdings);
+        for derived in holdings.derived.iter().filter_map(Weak::upgrade) {
+            derived.resize_from(self.capacity());
+        }
+    }
+
+    /// Creates the limiter of a row whose capacity is derived from this one, and follows it.
+    #[must_use]
+    pub fn derive(&self, limit: &'static Limit<O>) -> Arc<Self> {
+        let derived = &mut self.holdings.lock().derived;
+        derived.retain(|limiter| limiter.strong_count() > 0);
+        let limiter = limit.limiter_from(self.capacity());
+        derived.push(Arc::downgrade(&limiter));
+        limiter
     }
 
     /// The units that all owners hold. Takes no lock.

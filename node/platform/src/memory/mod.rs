@@ -45,7 +45,8 @@
 //! # A changing limit
 //!
 //! A container can be resized while its node runs. Ask [`Memory`] for a size whenever it is needed,
-//! or update the copy in `Cluster::set_memory_limit`.
+//! [derive](Limiter::derive) a limiter from a pool, or update the copy in
+//! `Cluster::set_memory_limit`.
 
 mod backstop;
 mod transfer;
@@ -144,9 +145,9 @@ impl Memory {
             limit: AtomicUsize::new(limit),
             state_parts,
             admission: AdmissionControl::new(&requests, &connections),
-            spare_writes: table::SPARE_WRITES.limiter_from(writes.capacity()),
-            backend_events: table::BACKEND_EVENTS.limiter_from(requests.capacity()),
-            webhook_responses: table::WEBHOOK_RESPONSES.limiter_from(requests.capacity()),
+            spare_writes: writes.derive(&table::SPARE_WRITES),
+            backend_events: requests.derive(&table::BACKEND_EVENTS),
+            webhook_responses: requests.derive(&table::WEBHOOK_RESPONSES),
             uploads: table::UPLOADS_PER_USER.limiter(),
             requests,
             writes,
@@ -163,9 +164,6 @@ impl Memory {
         for pool in self.pools() {
             pool.resize_from(part_of(limit));
         }
-        self.spare_writes.resize_from(self.writes.capacity());
-        self.backend_events.resize_from(self.requests.capacity());
-        self.webhook_responses.resize_from(self.requests.capacity());
     }
 
     /// The memory of a member whose limit is that of its container or machine.

@@ -146,7 +146,7 @@ impl PresenceLimits {
 
     /// Takes the memory for a room that the node does not track yet.
     pub(super) fn reserve_memory(&mut self, io: &Io) -> Result<RoomMemory, Refusal> {
-        let new = || table::PRESENCE_MEMORY.limiter_from(io.connections_pool().capacity());
+        let new = || io.connections_pool().derive(&table::PRESENCE_MEMORY);
         RoomMemory::reserve(self.memory.get_or_insert_with(new), io).ok_or_else(no_memory)
     }
 
