@@ -10,7 +10,7 @@ use crate::effects::Refusal;
 use crate::features::Feature;
 use crate::footprint;
 use crate::memory::{Growth, MemoryUse, NamespaceHolding, StateBytes};
-use crate::namespaces::{CountPace, KeyScope, TOMBSTONES_PER_STEP};
+use crate::namespaces::{CountPace, KeyScope, NamespaceState, TOMBSTONES_PER_STEP};
 use crate::sessions::Session;
 use crate::work::LOOKUPS_PER_UNIT;
 
@@ -164,12 +164,11 @@ impl GroupState {
     }
 
     /// Returns the pins that a publish must reserve.
-    pub(super) fn pins_for(&self, publish: &Publish) -> u64 {
+    pub(super) fn pins_for(&self, publish: &Publish, namespace: &NamespaceState) -> u64 {
         if publish.request.is_some() || !self.log.has(Feature::MemoryBudgets) {
             return 0;
         }
-        let namespace = self.namespaces.get(&publish.namespace);
-        namespace.map_or(0, |known| known.addressed_subscribers(&publish.rooms))
+        namespace.addressed_subscribers(&publish.rooms)
     }
 
     /// Returns the pins that a namespace has reserved.
@@ -206,11 +205,15 @@ impl GroupState {
     }
 
     /// Estimates what an event will cost after it has left its namespace's retention.
-    pub(super) fn deposit_for(&self, publish: &Publish, scope: &KeyScope) -> u16 {
-        let namespace = self.namespaces.get(&publish.namespace);
-        let Some(namespace) = namespace.filter(|_| self.log.has(Feature::MemoryLimits)) else {
+    pub(super) fn deposit_for(
+        &self,
+        publish: &Publish,
+        namespace: &NamespaceState,
+        scope: &KeyScope,
+    ) -> u16 {
+        if !self.log.has(Feature::MemoryLimits) {
             return 0;
-        };
+        }
         let subscribers = namespace.sessions.subscribers();
         let has_rule = namespace.events.has_rule_for(&publish.rooms);
         if !has_rule && subscribers.is_empty() {

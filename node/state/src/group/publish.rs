@@ -63,9 +63,11 @@ impl GroupState {
         self.check_targets(&publish)?;
         self.namespaces
             .check_count(&publish.namespace, &self.settings)?;
-        let (pins, pace) = (self.pins_for(&publish), self.count_pace());
+        let known = self.namespaces.get(&publish.namespace);
+        let pins = known.map_or(0, |namespace| self.pins_for(&publish, namespace));
         self.admit_publish(&publish, &scope, pins)?;
-        let deposit = self.deposit_for(&publish, &scope);
+        let deposit = known.map_or(0, |namespace| self.deposit_for(&publish, namespace, &scope));
+        let pace = self.count_pace();
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
         let has_shares = self.log.has(Feature::UntrustedUsers);
