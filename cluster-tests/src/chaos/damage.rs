@@ -90,7 +90,9 @@ impl Damage {
             return Ok(());
         };
         cluster.nodes[node].kill9()?;
-        cluster.restart(node).await
+        cluster.nodes[node].restart()?;
+        // A learner is ready only after its repair.
+        cluster.wait_ready_within(node, REPAIRED_WITHIN).await
     }
 
     /// Records a finished repair, and fails if the repair is overdue.

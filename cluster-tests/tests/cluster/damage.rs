@@ -116,6 +116,29 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
     assert_whole_history(&cluster).await;
 }
 
+/// A node checks one group every five seconds, so a round over 16 groups would exceed the deadline.
+#[tokio::test]
+async fn a_repair_takes_no_longer_with_many_groups() {
+    let spec = ClusterSpec::new(3)
+        .flag("--groups", "16")
+        .flag("--retention-min", "10m");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    for number in 0..EVENTS {
+        publish(&cluster, number).await;
+        // A checkpoint must follow the damaged entry.
+        sleep(POLL).await;
+    }
+    wait_stored(&cluster, 2, EVENTS - 1).await;
+    cluster.nodes[2].kill9().unwrap();
+    let (path, at) = wait_stored(&cluster, 2, 0).await;
+    Flip::inject(path, at, 0).unwrap();
+    cluster.restart(2).await.unwrap();
+    let repaired = ("roomcast_damage_repaired_total", &["kind=\"log\""][..]);
+    let is_repaired = |sums: &[f64]| sums[2] >= 1.0;
+    cluster.wait_metric(repaired, is_repaired).await.unwrap();
+    assert_whole_history(&cluster).await;
+}
+
 /// Publishes two events, kills these nodes, and erases their logs from the first event on.
 async fn erase_log_ends(cluster: &mut Cluster, nodes: &[usize], first: usize) {
     // A node writes the second event after it has synced the first one.

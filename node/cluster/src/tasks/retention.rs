@@ -155,6 +155,8 @@ pub(crate) async fn run(
 ) {
     let check_ms = edge::tuned("snapshot_check_ms", CHECK_INTERVAL.as_millis() as u64);
     let mut every = tokio::time::interval(Duration::from_millis(check_ms));
+    // A repair can take several rounds over all groups, and a learner is not ready until it ends.
+    let repair_interval = every.period() / consensus.group_count();
     let mut snapshots = vec![Snapshots::default(); replicas.len()];
     let mut activity = Activity::new();
     let mut has_more = false;
@@ -163,6 +165,8 @@ pub(crate) async fn run(
             every.tick().await;
             if !consensus.has_space() {
                 every.reset_after(CHECK_INTERVAL_LOW);
+            } else if !consensus.damaged_files().is_empty() {
+                every.reset_after(repair_interval);
             }
             erasures.begin_if_due(&consensus).await;
             let repaired_index = begin_repair(&consensus, group).await;
