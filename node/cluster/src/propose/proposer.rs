@@ -7,11 +7,9 @@
 //!
 //! - `queue`: the waiting operations, in one lane per namespace.
 //! - `group_commit`: when a batch waits for more operations.
-//! - `storm`: the longer wait of connects, joins and disconnects.
 
 mod group_commit;
 mod queue;
-mod storm;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +31,6 @@ use tokio::time::Instant;
 
 use self::group_commit::GroupCommit;
 use self::queue::{BatchBudget, Queue};
-use self::storm::Storm;
 use super::encode;
 use super::leader_link::Leader;
 use super::lease::Lease;
@@ -100,7 +97,6 @@ pub(crate) struct Proposer<L> {
     resend_after: Duration,
     /// After a batch with many connects or disconnects, more of them are collected until this time.
     coalesce_until: Option<Instant>,
-    storm: Storm,
     group_commit: GroupCommit,
     metrics: Metrics,
 }
@@ -162,7 +158,6 @@ impl<L: Leader> Proposer<L> {
             next_sequence: 1,
             resend_after: RESEND_AFTER,
             coalesce_until: None,
-            storm: Storm::default(),
             group_commit: GroupCommit::default(),
             metrics: Metrics::new(),
         }
@@ -368,7 +363,8 @@ impl<L: Leader> Proposer<L> {
         let (now, op_count) = (Instant::now(), taken.len());
         let deadlines: Vec<_> = taken.iter().map(|it| it.deadline).collect();
         let churn = taken.iter().filter(|it| it.is_churn()).count();
-        self.coalesce_until = self.storm.pause_after(now, churn);
+        self.coalesce_until =
+            (churn >= limits::BATCH_CROWD_MIN).then(|| now + limits::BATCH_CROWD_PAUSE);
         let split = |it: Submission| {
             (
                 Op {

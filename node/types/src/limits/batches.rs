@@ -33,12 +33,6 @@ pub const BATCH_CROWD_MIN: usize = 3;
 /// The shortest pause after such a batch before the next batch of only those operations, unless
 /// that reaches [`BATCH_OPS_WORTHWHILE`] first. Any other operation ends the pause.
 pub const BATCH_CROWD_PAUSE: std::time::Duration = std::time::Duration::from_millis(4);
-/// The number of those operations in one batch that signals a reconnect storm.
-pub const STORM_BATCH_MIN: usize = 6;
-/// A storm ends this long after the last such batch.
-pub const STORM_LASTS: Duration = Duration::from_millis(100);
-/// During a storm, this pause follows every batch in place of [`BATCH_CROWD_PAUSE`].
-pub const STORM_PAUSE: Duration = Duration::from_millis(10);
 /// Proposals queued on a stream to a leader. Above this, a proposal is retried later. It exceeds
 /// [`BATCHES_IN_FLIGHT_MAX`], so that only a stalled leader fills the queue.
 pub const PROPOSE_STREAM_MAX: usize = 16;

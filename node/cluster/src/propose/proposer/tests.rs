@@ -301,28 +301,6 @@ async fn a_burst_of_joins_delays_the_next_batch_of_joins_but_not_an_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_storm_outlasts_a_small_batch_and_ends_by_itself() {
-    let rig = Rig::registered().await;
-    rig.submit(&["+a"; 6]).await;
-    assert_eq!(rig.batches().len(), 1);
-    rig.apply(1, 6).await;
-    for sequence in [2, 3] {
-        rig.submit(&["+b"]).await;
-        pass(limits::STORM_PAUSE / 2).await;
-        assert_eq!(rig.batches(), []);
-        pass(limits::STORM_PAUSE / 2).await;
-        assert_eq!(rig.batches(), [batch(sequence, "+b")]);
-        rig.apply(sequence, 1).await;
-    }
-    pass(limits::STORM_LASTS).await;
-    for sequence in [4, 5] {
-        rig.submit(&["+c"]).await;
-        assert_eq!(rig.batches(), [batch(sequence, "+c")]);
-        rig.apply(sequence, 1).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn operations_accumulate_while_batches_are_in_flight() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
