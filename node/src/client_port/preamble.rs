@@ -12,9 +12,6 @@ use tokio::time::timeout;
 use super::proxy_header::{self, Sender};
 use super::shared::Shared;
 
-/// A TLS handshake costs as much CPU time as this many small events.
-const TLS_UNITS: usize = 32;
-
 /// Prepares a connection for HTTP and returns it with the client's address.
 ///
 /// # Errors
@@ -38,7 +35,7 @@ pub(super) async fn negotiate(
         None => MaybeTlsStream::Plain(stream),
         Some(tls) => {
             let turns = &shared.engine.memory().admission.turns;
-            turns.take(TLS_UNITS, || "TLS handshakes".into()).await;
+            turns.take_for_tls().await?;
             // Boxed, because the future is large and plain connections would pay for it too.
             MaybeTlsStream::Tls(Box::new(Box::pin(tls.accept(stream)).await?.into()))
         }

@@ -218,6 +218,7 @@ impl Cluster {
     pub fn set_memory_limit(&self, limit: u64) {
         let memory = self.memory();
         memory.set_limit(limit);
+        self.stream_slots.resize_from(memory.connections.capacity());
         self.consensus()
             .set_log_cache_bytes(memory.log_cache_bytes());
         for group in self.groups() {

@@ -155,7 +155,7 @@ impl Cluster {
             peers: Arc::clone(&peers),
             calls: table::CALLS_PER_USER.limiter(),
             history_reads: table::HISTORY_READS_PER_USER.limiter(),
-            stream_slots: table::STREAMS.limiter(),
+            stream_slots: table::STREAMS.limiter_from(memory.connections.capacity()),
             settings: Late::new(),
             leaders: Arc::default(),
             pinned: Arc::default(),

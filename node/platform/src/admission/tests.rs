@@ -223,3 +223,28 @@ async fn other_tasks_run_many_times_between_two_large_requests() {
     });
     tasks.join_all().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn in_a_flood_of_tls_handshakes_the_newest_go_first_and_the_others_end() {
+    let (turns, start) = (Arc::new(Turns::default()), Instant::now());
+    let mut connections = JoinSet::new();
+    // A round has four handshakes. Eight connections arrive during each, for ten seconds.
+    for _ in 0..1_000 {
+        for _ in 0..8 {
+            let turns = Arc::clone(&turns);
+            connections.spawn(async move {
+                let since = Instant::now();
+                turns.take_for_tls().await.map(|()| since.elapsed())
+            });
+        }
+        tokio::time::advance(10 * MS).await;
+    }
+    let waits = connections.join_all().await;
+    let is_prompt = |wait: &&std::io::Result<Duration>| matches!(wait, Ok(it) if *it < 100 * MS);
+    let (prompt, ended) = (
+        waits.iter().filter(is_prompt).count(),
+        waits.iter().filter(|wait| wait.is_err()).count(),
+    );
+    assert!(prompt >= 1_000 && ended >= 1_000, "{prompt}, {ended}");
+    assert!(start.elapsed() <= 10 * SECOND + limits::HANDSHAKE_WAIT_MAX);
+}

@@ -7,6 +7,7 @@
 //! members or a stream is charged by its size.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -27,6 +28,11 @@ const WAIT_NOTABLE: Duration = Duration::from_millis(500);
 /// Larger work waits one round for each so many units. If it ran in every round, each step of all
 /// other tasks would wait for it.
 const INSTALLMENT_UNITS: usize = 2 * limits::ROUND_UNITS;
+
+/// A TLS handshake costs as much CPU time as this many small events.
+const TLS_UNITS: usize = 32;
+/// The owner of the TLS handshakes of all ports.
+const TLS_OWNER: &str = "TLS handshakes";
 
 /// A round ends after all of these have been dropped.
 type Turn = mpsc::Sender<()>;
@@ -75,6 +81,24 @@ impl Turns {
         }
     }
 
+    /// Waits until a new connection may begin its TLS handshake. Cancel safe.
+    ///
+    /// The newest connection goes first. In a flood, the oldest client has already given up, or
+    /// would do so before its handshake ends.
+    ///
+    /// # Errors
+    /// The connection has waited too long, and must be closed.
+    pub async fn take_for_tls(self: &Arc<Self>) -> io::Result<()> {
+        let turn = self.take(TLS_UNITS, || TLS_OWNER.into());
+        let taken = timeout(limits::HANDSHAKE_WAIT_MAX, turn).await;
+        Ok(taken.inspect_err(|_| self.note_delay(TLS_OWNER.into()))?)
+    }
+
+    fn note_delay(&self, owner: Arc<str>) {
+        metrics::overloads(Self::NAME).increment(1);
+        self.state.lock().last_delayed = Some(owner);
+    }
+
     async fn wait(self: &Arc<Self>, units: usize, owner: Arc<str>) {
         let (since, (reply, turn)) = (Instant::now(), oneshot::channel());
         {
@@ -84,15 +108,21 @@ impl Turns {
             if queue.is_empty() {
                 state.order.push_back(Arc::clone(&owner));
             }
-            queue.push_back((units, reply));
+            if &*owner == TLS_OWNER {
+                queue.push_front((units, reply));
+                while queue.back().is_some_and(|(_, reply)| reply.is_closed()) {
+                    queue.pop_back();
+                }
+            } else {
+                queue.push_back((units, reply));
+            }
             if !has_task {
                 edge::spawn(Arc::clone(self).run_rounds());
             }
         }
         drop(turn.await);
         if since.elapsed() > WAIT_NOTABLE {
-            metrics::overloads(Self::NAME).increment(1);
-            self.state.lock().last_delayed = Some(owner);
+            self.note_delay(owner);
         }
     }
 

@@ -105,7 +105,7 @@ impl<O: Owner + ?Sized> Limiter<O> {
 
     /// Changes a common capacity, as if [`Limit::limiter_from`] had got `base`. Owners keep what
     /// they hold, even above the new capacity.
-    pub(crate) fn resize_from(self: &Arc<Self>, base: usize) {
+    pub fn resize_from(self: &Arc<Self>, base: usize) {
         assert!(self.limit.row.fairness.has_common_capacity());
         let holdings = &mut *self.holdings.lock();
         self.capacity.store(self.limit.capacity_from(base), Relaxed);

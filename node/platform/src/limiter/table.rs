@@ -206,7 +206,10 @@ limits! {
         STREAMS: NamespaceKey {
             name: "streams", metric: ByCaller("`roomcast_followers_refused_total`"),
             counts: "Event streams",
-            capacity: Fixed(with_headroom(FOLLOWERS_MAX, FOLLOWERS_PER_NODE_MAX)),
+            capacity: Derived(
+                followers_per_node,
+                "512, or of fewer if `connections` has less than 70 MiB",
+            ),
             fairness: FairUpTo(FOLLOWERS_MAX),
             action: "`overloaded`", file: "src/socketio/rooms/follow.rs",
         }

@@ -2,7 +2,8 @@
 //! the limit serve one request each. Further connections wait in the kernel's backlog.
 //!
 //! The connections count in the pool `connections`. Above a quarter of that pool, they are spare
-//! too, so that idle ones leave the memory to clients.
+//! too. Only the same few spare connections may wait for their response, so a flood of callers
+//! leaves the memory to clients. A response that lasts, such as a stream, has a limit of its own.
 
 use std::io;
 use std::net::SocketAddr;
@@ -38,6 +39,8 @@ pub struct ApiListener {
     permits: Arc<Semaphore>,
     /// The last permits, whose connections are not kept alive.
     spare: usize,
+    /// One permit per spare connection whose response has not begun. It is never closed either.
+    unanswered: Arc<Semaphore>,
     /// A connection whose file descriptor is this number or higher is dropped.
     files_max: RawFd,
     /// The port's certificate, or `None` for plaintext.
@@ -55,6 +58,7 @@ impl ApiListener {
             inner,
             permits: Arc::new(Semaphore::new(connections_max + spare)),
             spare,
+            unanswered: Arc::new(Semaphore::new(spare.max(1))),
             files_max: process::api_files_max(),
             tls: None,
             memory: Memory::unlimited(),
@@ -77,13 +81,14 @@ impl ApiListener {
         self.tls.clone()
     }
 
-    /// Waits for a permit, then accepts the next connection.
+    /// Waits for the permits, then accepts the next connection.
     pub(super) async fn accept(&self) -> (Permitted, SocketAddr) {
-        let permits = Arc::clone(&self.permits);
-        let permit = permits
-            .acquire_owned()
-            .await
-            .expect("the semaphore is never closed");
+        let acquire = async |permits: &Arc<Semaphore>| {
+            let permit = Arc::clone(permits).acquire_owned().await;
+            permit.expect("the semaphore is never closed")
+        };
+        let permit = acquire(&self.permits).await;
+        let unanswered = acquire(&self.unanswered).await;
         loop {
             let (stream, remote) = accept(&self.inner).await;
             if stream.as_raw_fd() < self.files_max {
@@ -97,7 +102,7 @@ impl ApiListener {
                 }
                 let permitted = Permitted {
                     stream,
-                    is_spare,
+                    spare: is_spare.then_some(unanswered),
                     _permit: permit,
                     _memory: memory,
                 };
@@ -131,8 +136,8 @@ impl axum::serve::Listener for ApiListener {
 #[derive(Debug)]
 pub struct Permitted {
     stream: TcpStream,
-    /// Whether the connection must close soon.
-    pub(super) is_spare: bool,
+    /// Is set if the connection must close soon. Drop it when the first response begins.
+    pub(super) spare: Option<OwnedSemaphorePermit>,
     _permit: OwnedSemaphorePermit,
     _memory: Reservation,
 }
@@ -167,6 +172,8 @@ impl AsyncWrite for Permitted {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
 
     #[tokio::test]
@@ -180,7 +187,7 @@ mod tests {
         for number in 1..=kept + 2 {
             let caller = TcpStream::connect(address).await.unwrap();
             let (accepted, _) = listener.accept().await;
-            assert_eq!(accepted.is_spare, number > kept);
+            assert_eq!(accepted.spare.is_some(), number > kept);
             assert_eq!(
                 memory.connections.used(),
                 number * limits::API_CONNECTION_BYTES
@@ -189,5 +196,23 @@ mod tests {
         }
         drop(connections);
         assert_eq!(memory.connections.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn callers_wait_in_the_backlog_until_a_spare_connection_has_its_response() {
+        let memory = Memory::new(0, true);
+        let bound = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = bound.local_addr().unwrap();
+        let listener = ApiListener::new(bound, 16).within(&memory);
+        let mut callers = Vec::new();
+        for _ in 0..3 {
+            callers.push(TcpStream::connect(address).await.unwrap());
+        }
+        let (mut first, _) = listener.accept().await;
+        let _second = listener.accept().await;
+        let mut third = listener.accept().boxed();
+        assert!((&mut third).now_or_never().is_none());
+        first.spare = None;
+        third.await;
     }
 }

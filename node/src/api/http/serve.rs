@@ -6,19 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
+use axum::http::Request;
 use axum::middleware::AddExtension;
 use axum::{Extension, Router};
+use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_platform::tls::BoundedTls;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tower::Layer;
+use tower::{Layer, ServiceExt};
 
 use super::listener::ApiListener;
 
@@ -30,26 +34,27 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
     let tls = listener.tls();
     let connections = GracefulShutdown::new();
     loop {
-        let (stream, remote) = tokio::select! {
+        let (mut stream, remote) = tokio::select! {
             biased;
             () = stop.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
         let router = Extension(ConnectInfo(remote)).layer(router.clone());
-        let router = TowerToHyperService::new(router);
         let (tls, watcher) = (tls.clone(), connections.watcher());
-        let pool = Arc::clone(&listener.memory.deliveries);
+        let memory = Arc::clone(&listener.memory);
         edge::spawn(async move {
-            let is_spare = stream.is_spare;
+            let spare = stream.spare.take();
             let served = match tls {
-                None => serve_connection(stream, is_spare, router, watcher).await,
-                Some(tls) => match tls.accept(stream).await {
-                    Ok(stream) => {
-                        let stream = BoundedTls::new(stream.into(), &pool);
-                        serve_connection(stream, is_spare, router, watcher).await
-                    }
-                    Err(error) => Err(error.into()),
-                },
+                None => serve_connection(stream, spare, router, watcher).await,
+                Some(tls) => {
+                    let serving = async {
+                        memory.admission.turns.take_for_tls().await?;
+                        let stream = tls.accept(stream).await?.into();
+                        let stream = BoundedTls::new(stream, &memory.deliveries);
+                        serve_connection(stream, spare, router, watcher).await
+                    };
+                    serving.await
+                }
             };
             if let Err(error) = served {
                 tracing::debug!(%remote, error, "a connection to the API port failed");
@@ -62,19 +67,25 @@ pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToke
 
 async fn serve_connection<S>(
     stream: S,
-    is_spare: bool,
-    router: TowerToHyperService<AddExtension<Router, ConnectInfo<SocketAddr>>>,
+    spare: Option<OwnedSemaphorePermit>,
+    router: AddExtension<Router, ConnectInfo<SocketAddr>>,
     watcher: Watcher,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let builder = builder(!is_spare);
-    let connection = builder.serve_connection(TokioIo::new(stream), router);
-    if !is_spare {
+    let (builder, stream) = (builder(spare.is_none()), TokioIo::new(stream));
+    if spare.is_none() {
+        let connection = builder.serve_connection(stream, TowerToHyperService::new(router));
         return watcher.watch(connection.into_owned()).await;
     }
-    let mut connection = Box::pin(connection);
+    let spare = Arc::new(Mutex::new(spare));
+    let router = ServiceExt::<Request<Incoming>>::map_response(router, move |response| {
+        spare.lock().take();
+        response
+    });
+    let mut connection =
+        Box::pin(builder.serve_connection(stream, TowerToHyperService::new(router)));
     if let Ok(served) = timeout(SPARE_TIME, &mut connection).await {
         return served;
     }

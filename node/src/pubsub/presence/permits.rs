@@ -122,9 +122,9 @@ impl PresenceLimits {
         &mut self,
         socket: &Socket,
     ) -> Result<Permit<NamespaceKey>, Refusal> {
-        let rooms = self
-            .rooms
-            .get_or_insert_with(|| table::PRESENCE_ROOMS.limiter_from(socket.io().memory_limit()));
+        let memory_limit = socket.io().memory_limit();
+        let rooms = (self.rooms).get_or_insert_with(|| table::PRESENCE_ROOMS.limiter_from(0));
+        rooms.resize_from(memory_limit);
         let namespace = NamespaceKey::new(socket.namespace());
         let (held, total) = (rooms.held_by(&namespace), rooms.capacity());
         // A guest can pose as many users, so guests leave a part of both limits to identities.

@@ -29,6 +29,14 @@ pub const PRESENCE_SUBSCRIBER_BYTES: usize = 1024;
 /// The memory of one member of a watched room in a half-full tree, without its contents.
 pub const PRESENCE_MEMBER_BYTES: usize = 224;
 
+/// The stream consumers of all namespaces on a node whose pool `connections` has this size. Each
+/// can hold an API connection, and those connections must leave most of the pool to clients.
+#[must_use]
+pub fn followers_per_node(connections_bytes: usize) -> usize {
+    let each = super::API_CONNECTION_BYTES + super::TLS_CONNECTION_BYTES;
+    (connections_bytes / 8 * 3 / each).min(FOLLOWERS_PER_NODE_MAX)
+}
+
 /// The presence rooms of all namespaces on a node with this `memory-limit`.
 #[must_use]
 pub fn presence_rooms_per_node(memory_limit: usize) -> usize {

@@ -57,7 +57,8 @@ async fn waiting_owners_take_turns_and_cancelled_requests_hold_nothing() {
 fn a_lone_owner_gets_all_of_its_slots_and_leaves_some_for_others() {
     for (limiter, per_owner, others) in [
         (table::GATEWAY_QUERIES.limiter(), 32, 8),
-        (table::STREAMS.limiter(), 256, 256),
+        (table::STREAMS.limiter_from(70 << 20), 256, 256),
+        (table::STREAMS.limiter_from(24 << 20), 141, 36),
         (table::PRESENCE_ROOMS.limiter_from(0), 4096, 1024),
         (table::PRESENCE_ROOMS.limiter_from(1 << 30), 4096, 10_000),
     ] {
