@@ -33,6 +33,7 @@
 //! internal. Those that an earlier release documented keep working, but new programs should not
 //! use them. ARCHITECTURE.md describes the internal modules and crates.
 
+#![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::disallowed_methods))]
 
 #[doc(hidden)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roomcast_cluster::Cluster;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::memory::Backstop;
+use roomcast_platform::memory::{Backstop, allocator};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::{edge, metrics, process};
 use roomcast_types::limits;
@@ -17,6 +17,10 @@ use crate::auth::tokens::TokenVerifier;
 /// How often the container's limit is read and the gauges are updated. It is less than the
 /// backstop's longest pause, so that each measurement of an idle node includes them.
 const REFRESH_EVERY: Duration = Duration::from_millis(800);
+
+/// Above this fraction of the limit, the allocator returns its free memory at each measurement.
+/// Below it, reusing that memory saves page faults. The sizing guide keeps a node below it.
+const RELEASE_DIVISOR: u64 = 2;
 
 static NEAR_LIMIT: LogThrottle = LogThrottle::new();
 
@@ -46,12 +50,14 @@ impl MemoryLimits {
         self.configured.unwrap_or(self.of_container())
     }
 
-    /// The bytes that the resident memory must stay below.
-    fn of_process(&self) -> u64 {
+    /// The bytes that the resident memory must stay below, while the kernel holds `socket_bytes`
+    /// for the container's connections.
+    fn of_process(&self, socket_bytes: u64) -> u64 {
+        let available = self.of_container().saturating_sub(socket_bytes);
         if self.shares_process {
-            return self.of_container();
+            return available;
         }
-        self.of_node().min(self.of_container())
+        self.of_node().min(available)
     }
 
     fn of_container(&self) -> u64 {
@@ -86,17 +92,22 @@ pub(super) fn start(
 
 async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, tokens: Option<Arc<TokenVerifier>>) {
     let mut backstop = Backstop::new(cluster.memory());
-    let mut resident = 0;
+    let (mut resident, mut socket_bytes) = (0, 0);
     let mut refresh_due = Instant::now();
     loop {
         resident = process::current_memory_bytes().unwrap_or(resident);
+        if resident > limits.of_process(socket_bytes) / RELEASE_DIVISOR {
+            allocator::release();
+            resident = process::current_memory_bytes().unwrap_or(resident);
+        }
         if Instant::now() >= refresh_due {
             refresh_due = Instant::now() + REFRESH_EVERY;
             limits.record(read_container());
+            socket_bytes = process::socket_buffer_bytes();
             divide(limits.of_node(), &cluster, tokens.as_deref());
             report(&cluster, resident, backstop.reserved_bytes());
         }
-        let pause = backstop.adjust(resident, limits.of_process());
+        let pause = backstop.adjust(resident, limits.of_process(socket_bytes));
         roomcast_platform::probe!("backstop reserved memory", backstop.reserved_bytes() > 0);
         cluster.consensus().cadence().sleep(pause).await;
     }
@@ -153,8 +164,16 @@ mod tests {
             (Some(2000), false, 2000, 1000),
         ] {
             let limits = limits(configured, shares_process);
-            assert_eq!((limits.of_node(), limits.of_process()), (node, process));
+            assert_eq!((limits.of_node(), limits.of_process(0)), (node, process));
         }
+    }
+
+    #[test]
+    fn socket_buffers_count_only_against_the_container() {
+        let of_process = |configured, bytes| limits(configured, false).of_process(bytes);
+        assert_eq!(of_process(None, 300), 700);
+        assert_eq!(of_process(Some(400), 300), 400);
+        assert_eq!(of_process(Some(400), 2000), 0);
     }
 
     #[test]

@@ -63,9 +63,10 @@ use std::process::ExitCode;
 use clap::{FromArgMatches, Subcommand};
 pub use compat::serve_config;
 use roomcast_platform::logging::{LogError, flush_log, with_causes};
+use roomcast_platform::memory::allocator;
 use roomcast_platform::printable;
 pub use settings::sources;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 #[doc(hidden)]
 pub use self::{
@@ -185,7 +186,10 @@ fn block_on<T, E: Into<Failure>>(work: impl Future<Output = Result<T, E>>) -> Re
 fn run_service<T, E: Into<Failure>>(
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failure> {
-    let runtime = Runtime::new()?;
+    let runtime = Builder::new_multi_thread()
+        .enable_all()
+        .on_thread_park(allocator::release_if_due)
+        .build()?;
     let outcome = runtime.block_on(work);
     runtime.shutdown_background();
     outcome.map_err(Into::into)

@@ -17,12 +17,13 @@ use super::{Memory, Pool, Reservation};
 const OWNER: &str = "memory outside the pools";
 
 /// The backstop begins to reserve when less than this fraction of the limit is free. A node whose
-/// state and connections fill their parts has about that much left.
+/// state and connections fill their parts has about that much left. It reserves all that it can
+/// when half as much is free. The rest is for work that has been admitted.
 const BEGIN_DIVISOR: u64 = 4;
 
-/// It reserves all that it can when less than this fraction is free. The rest is for work that has
-/// been admitted, and for the kernel's buffers, which a container's limit includes.
-const END_DIVISOR: u64 = 8;
+/// The same for the pool `connections`. It is last, because a connection takes little memory, and
+/// a user who cannot connect can do nothing else.
+const CONNECTIONS_BEGIN_DIVISOR: u64 = 8;
 
 /// Each pool keeps this fraction of its capacity. Replays and uploads therefore continue slowly,
 /// even if the process never returns its memory.
@@ -39,14 +40,21 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The reservations that keep the free parts of a node's pools unused.
 #[derive(Debug)]
 pub struct Backstop {
-    pools: [(Arc<Pool>, Reservation); 5],
+    /// Each pool, its reservation, and the divisor from which that grows.
+    pools: [(Arc<Pool>, Reservation, u64); 5],
 }
 
 impl Backstop {
     /// Creates a backstop that has reserved nothing.
     #[must_use]
     pub fn new(memory: &Memory) -> Self {
-        let reserve = |pool: &Arc<Pool>| (Arc::clone(pool), pool.charge(OWNER, 0));
+        let reserve = |pool: &Arc<Pool>| {
+            let divisor = match Arc::ptr_eq(pool, &memory.connections) {
+                true => CONNECTIONS_BEGIN_DIVISOR,
+                false => BEGIN_DIVISOR,
+            };
+            (Arc::clone(pool), pool.charge(OWNER, 0), divisor)
+        };
         Self {
             pools: memory.pools().map(reserve),
         }
@@ -56,22 +64,22 @@ impl Backstop {
     /// the time until the next measurement is due.
     pub fn adjust(&mut self, resident: u64, limit: u64) -> Duration {
         let free = limit.saturating_sub(resident);
-        let (begin, end) = (limit / BEGIN_DIVISOR, limit / END_DIVISOR);
-        let pressure = (begin.saturating_sub(free) as f64 / (begin - end).max(1) as f64).min(1.0);
-        for (pool, reservation) in &mut self.pools {
+        for (pool, reservation, divisor) in &mut self.pools {
+            let begin = (limit / *divisor).max(1);
+            let pressure = (2.0 * begin.saturating_sub(free) as f64 / begin as f64).min(1.0);
             let used = pool.used() - reservation.amount();
             let kept = used.max(pool.capacity() / FLOOR_DIVISOR);
             let unused = pool.capacity().saturating_sub(kept);
             reservation.resize((unused as f64 * pressure) as usize);
         }
-        let seconds = free.saturating_sub(begin) as f64 / GROWTH_BYTES_PER_SECOND;
+        let seconds = free.saturating_sub(limit / BEGIN_DIVISOR) as f64 / GROWTH_BYTES_PER_SECOND;
         Duration::from_secs_f64(seconds.min(PAUSE_MAX.as_secs_f64())).max(PAUSE_MIN)
     }
 
     /// The bytes that the backstop has reserved in all pools.
     #[must_use]
     pub fn reserved_bytes(&self) -> usize {
-        let reservations = self.pools.iter().map(|(_, reservation)| reservation);
+        let reservations = self.pools.iter().map(|(_, reservation, _)| reservation);
         reservations.map(Reservation::amount).sum()
     }
 }
@@ -95,6 +103,16 @@ mod tests {
     }
 
     #[test]
+    fn users_can_connect_after_other_work_has_stopped() {
+        let memory = Memory::new(LIMIT, true);
+        let mut backstop = Backstop::new(&memory);
+        backstop.adjust(LIMIT / 8 * 7, LIMIT);
+        let requests = &memory.requests;
+        assert_eq!(requests.free(), requests.capacity() / FLOOR_DIVISOR);
+        assert_eq!(memory.connections.used(), 0);
+    }
+
+    #[test]
     fn work_that_takes_twenty_times_its_reservation_stops_below_the_limit() {
         for holds_state in [true, false] {
             let memory = Memory::new(LIMIT, holds_state);
@@ -104,7 +122,7 @@ mod tests {
                 admitted.push(connection);
                 backstop.adjust(resident(), LIMIT);
             }
-            assert!((LIMIT / 4 * 3..=LIMIT / 8 * 7).contains(&resident()));
+            assert!((LIMIT / 8 * 7..=LIMIT / 16 * 15).contains(&resident()));
             assert!(memory.connections.try_reserve("/quiet", 8192).is_some());
         }
     }

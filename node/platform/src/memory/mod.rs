@@ -1,5 +1,6 @@
 //! Divides a node's memory limit (docs/internals/design.md, "P13: overload").
 //!
+//! - `allocator`: returns freed memory to the system.
 //! - `backstop`: stops new work if the measured memory is near the limit.
 //! - `transfer`: ends transfers that hold scarce memory and make no progress.
 //! - `upload`: reserves memory for a client's large message, within the share of its user.
@@ -40,7 +41,7 @@
 //! - **Each address that `sessions_per_address` counts is an owner of `connections`.** An exempt
 //!   address can use the whole pool.
 //!
-//! The pools omit the allowances and the kernel's other buffers.
+//! The pools omit the allowances and the kernel's other buffers. The backstop measures both.
 //!
 //! # A changing limit
 //!
@@ -48,6 +49,7 @@
 //! [derive](Limiter::derive) a limiter from a pool, or update the copy in
 //! `Cluster::set_memory_limit`.
 
+pub mod allocator;
 mod backstop;
 mod transfer;
 mod upload;
@@ -238,13 +240,16 @@ impl Memory {
     /// The bytes that all pools hold.
     #[must_use]
     pub fn pooled_bytes(&self) -> usize {
+        self.all_pools().map(|pool| pool.used()).sum()
+    }
+
+    fn all_pools(&self) -> impl Iterator<Item = &Arc<Pool>> {
         let secondary = [
             &self.spare_writes,
             &self.backend_events,
             &self.webhook_responses,
         ];
-        let pools = self.pools().into_iter().chain(secondary);
-        pools.map(|pool| pool.used()).sum()
+        self.pools().into_iter().chain(secondary)
     }
 
     /// The pools that have their own parts of the limit, and their own names in metrics.
@@ -272,14 +277,9 @@ mod tests {
     use super::*;
 
     fn sizes(memory: &Memory) -> Vec<usize> {
-        let secondary = [
-            &memory.spare_writes,
-            &memory.backend_events,
-            &memory.webhook_responses,
-        ];
-        let pools = memory.pools().into_iter().chain(secondary);
+        let pools = memory.all_pools().map(|pool| pool.capacity());
         let others = [memory.state_bytes(), memory.log_cache_bytes()];
-        pools.map(|pool| pool.capacity()).chain(others).collect()
+        pools.chain(others).collect()
     }
 
     #[test]

@@ -54,6 +54,18 @@ fn memory_limit_in(root: &Path) -> Option<u64> {
     limits.chain(machine).min()
 }
 
+pub(super) fn socket_bytes() -> Option<u64> {
+    socket_bytes_in(Path::new("/"))
+}
+
+/// Version 1 has no such line, and does not count these buffers against its limit.
+fn socket_bytes_in(root: &Path) -> Option<u64> {
+    let folder = cgroup::folders(root, "memory").into_iter().next()?;
+    let text = read_to_string(folder.join("memory.stat")).ok()?;
+    let bytes = text.lines().find_map(|line| line.strip_prefix("sock "))?;
+    bytes.parse().ok()
+}
+
 pub(super) fn open_files_max(hard: u64) -> u64 {
     hard
 }
@@ -77,8 +89,8 @@ fn named_bytes(path: impl AsRef<Path>, name: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// The limit on a machine with 1,024 bytes and these files in `/sys/fs/cgroup`.
-    fn limit(own: &str, files: &[(&str, &str)]) -> u64 {
+    /// A machine with 1,024 bytes and these files in `/sys/fs/cgroup`.
+    fn machine(own: &str, files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);
@@ -90,7 +102,22 @@ mod tests {
         for (path, text) in files {
             write(&format!("sys/fs/cgroup/{path}"), text);
         }
-        memory_limit_in(root.path()).unwrap()
+        root
+    }
+
+    fn limit(own: &str, files: &[(&str, &str)]) -> u64 {
+        memory_limit_in(machine(own, files).path()).unwrap()
+    }
+
+    #[test]
+    fn socket_buffers_are_those_of_the_innermost_cgroup() {
+        let files = [
+            ("a/memory.stat", "anon 1\nsock 900\nshmem 2"),
+            ("a/b/memory.stat", "anon 1\nsock_throttled 7\nsock 300"),
+            ("memory/memory.stat", "cache 1\nrss 2"),
+        ];
+        let bytes = |own| socket_bytes_in(machine(own, &files).path());
+        assert_eq!((bytes("0::/a/b"), bytes("4:memory:/")), (Some(300), None));
     }
 
     #[test]

@@ -61,6 +61,11 @@ pub(crate) fn memory_limit() -> Option<u64> {
     dispatch!(memory_limit())
 }
 
+/// Returns the kernel's socket buffers that count against the limit of this process's cgroup.
+pub(crate) fn socket_bytes() -> Option<u64> {
+    dispatch!(socket_bytes())
+}
+
 /// Returns the highest soft limit of open files that the system accepts for this hard limit.
 pub(crate) fn open_files_max(hard: u64) -> u64 {
     dispatch!(open_files_max(hard))

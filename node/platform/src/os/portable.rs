@@ -37,6 +37,11 @@ pub(super) fn memory_limit() -> Option<u64> {
     None
 }
 
+/// POSIX has no containers whose limit includes these buffers.
+pub(super) fn socket_bytes() -> Option<u64> {
+    None
+}
+
 pub(super) fn open_files_max(hard: u64) -> u64 {
     hard.min(OPEN_MAX)
 }

@@ -10,7 +10,9 @@ use std::os::fd::RawFd;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use roomcast_types::limits;
 use tokio::signal::unix::SignalKind;
-pub use usage::{cpu_ms, current_memory_bytes, memory_bytes, memory_max_bytes};
+pub use usage::{
+    cpu_ms, current_memory_bytes, memory_bytes, memory_max_bytes, socket_buffer_bytes,
+};
 
 use crate::edge::{Signal, signal};
 pub use crate::logging::start_log_if_none;

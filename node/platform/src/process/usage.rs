@@ -25,6 +25,14 @@ pub fn memory_max_bytes() -> u64 {
     os::memory_limit().unwrap_or(u64::MAX)
 }
 
+/// Returns the bytes of the kernel's socket buffers that count against the container's limit.
+pub fn socket_buffer_bytes() -> u64 {
+    if edge::is_simulated() {
+        return 0;
+    }
+    os::socket_bytes().unwrap_or(0)
+}
+
 /// Returns the user and system CPU time of this process, in milliseconds.
 pub fn cpu_ms() -> u64 {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {

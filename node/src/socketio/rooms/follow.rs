@@ -191,6 +191,8 @@ impl Follow {
             if let Some(followed) = self.items.pop_front() {
                 return Ok(followed);
             }
+            // A full page takes more memory than the stream's connection.
+            self.items.shrink_to_fit();
             if let Some(idle) = &mut self.idle {
                 self.cursor = Some(idle.wait(self.mark_at).await);
                 self.idle = None;
