@@ -21,6 +21,8 @@ const SEQUENTIAL_MAX: u64 = 500;
 /// Signing takes about a millisecond per token, and longer for large claims.
 const TOKENS_MAX: u64 = 2_500;
 const TOKEN_BYTES_MAX: u64 = 4_000_000;
+/// HAProxy spends many times a node's CPU time on the two TLS handshakes of a connection.
+const PROXIED_CONNECTIONS_MAX: u64 = 600;
 /// The API rejects a body above 8 MiB.
 const BODY_BYTES_MAX: u64 = 7_000_000;
 /// The size of a page of history, without its last event.
@@ -135,7 +137,11 @@ fn excess(plan: &Plan) -> Option<Vec<D>> {
     let rooms = connections * (sizes[D::JoinedRooms] + sizes[D::ClaimedRooms]);
     let watches = connections * sizes[D::WatchedRooms].min(sizes[D::JoinedRooms]);
     let member = MEMBER_BYTES + sizes[D::ClaimBytes].min(4_096);
-    let limits: [(bool, &[D]); 5] = [
+    let limits: [(bool, &[D]); 6] = [
+        (
+            plan.entry == Entry::Haproxy && connections > PROXIED_CONNECTIONS_MAX,
+            &[],
+        ),
         (rooms > ITEMS_MAX / 3, &[D::JoinedRooms, D::ClaimedRooms]),
         (
             connections * (sizes[D::AuthBytes] + token_bytes(plan)) > SENT_BYTES_MAX,

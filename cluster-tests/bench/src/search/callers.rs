@@ -24,7 +24,7 @@ use crate::lean::{Dialer, Http, Payload, Route, START_BYTES, Socket, Transport, 
 
 /// A client tries this often to connect, like a library that reconnects.
 const CONNECT_ATTEMPTS: u32 = 3;
-const RECONNECT_AFTER: Duration = Duration::from_millis(300);
+const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 /// What retention counts for an event or a room, in addition to the request's bytes.
 const RETAINED_OVERHEAD_BYTES: u64 = 200;
 
@@ -42,6 +42,9 @@ struct Client {
     socket: Option<Rc<Socket>>,
     /// The secret that resumes the session.
     pid: Option<String>,
+    /// Whether its last connect failed. Only an operation that connects tries again, because
+    /// further handshakes would hide the cost of the other operations.
+    has_given_up: bool,
 }
 
 /// Who sends a request.
@@ -248,6 +251,7 @@ impl Callers {
         let mut client = self.clients[connection as usize].lock().await;
         match client.socket.clone().filter(|socket| socket.is_open()) {
             Some(socket) => Ok(socket),
+            None if client.has_given_up => Err(io::Error::other("the client could not connect")),
             None => self.connect(connection, &mut client, String::new()).await,
         }
     }
@@ -281,6 +285,7 @@ impl Callers {
         let namespace = namespace(self.scene.customer(connection));
         let auth = self.auth(connection, client, fields);
         let mut attempt = 1;
+        client.has_given_up = true;
         let (socket, session) = loop {
             let answer = Arc::clone(&self.scene.answer);
             match Socket::connect(dialer, way, (&namespace, &auth), answer).await {
@@ -290,6 +295,7 @@ impl Callers {
             sleep(RECONNECT_AFTER * attempt).await;
             attempt += 1;
         };
+        client.has_given_up = false;
         let id = field(&session, "sid").unwrap_or_default().to_owned();
         self.scene.socket_ids.borrow_mut().insert(connection, id);
         client.pid = field(&session, "pid").map(str::to_owned);

@@ -28,7 +28,7 @@ const STEP_MAX: Duration = Duration::from_secs(3);
 /// The same for a step that fills the state.
 const FILLING_MAX: Duration = Duration::from_secs(15);
 /// The same for a step that concerns every connection. Only a slow machine needs this long.
-const LONG_STEP_MAX: Duration = Duration::from_secs(30);
+const LONG_STEP_MAX: Duration = Duration::from_secs(15);
 /// How long a step then waits for its responses.
 const RESPONSES_WITHIN: Duration = Duration::from_secs(4);
 /// How long the nodes may stay busy after the last response of a phase.
@@ -38,8 +38,10 @@ const SETTLED_FOR: Duration = Duration::from_millis(150);
 const IDLE_MEASURED_FOR: Duration = Duration::from_millis(800);
 /// How long slow clients and a full state last at least, so that the bystanders meet them.
 const HELD_FOR: Duration = Duration::from_millis(1_500);
-/// A step for every connection, or one that fills the state, has at least this concurrency.
-const LONG_CONCURRENCY_MIN: u64 = 32;
+/// A step for every connection has at least this concurrency, so that retries do not prolong it.
+const EACH_CONCURRENCY_MIN: u64 = 128;
+/// The concurrency that fills the state. With more, a busy node would reject requests first.
+const FILLING_CONCURRENCY: u64 = 32;
 /// The state is full for one size of request after this many rejections in a row.
 const REJECTIONS_IN_A_ROW: u64 = 150;
 /// The greatest divisor of those sizes, which makes each of them 1.
@@ -165,12 +167,11 @@ impl Driver {
 
     async fn step(self: &Rc<Self>, step: &Step) {
         let (clock, sizes) = (&self.callers.site.clock, &self.callers.scene.plan.sizes);
-        let long = sizes[D::Concurrency].max(LONG_CONCURRENCY_MIN);
+        let long = sizes[D::Concurrency].max(EACH_CONCURRENCY_MIN);
         let (count, limit, concurrency) = match step.times {
             Times::Count(count) => (count, STEP_MAX, sizes[D::Concurrency]),
             Times::Each(dimension) => (sizes[dimension], LONG_STEP_MAX, long),
-            // With more, a busy node would reject requests before the state does.
-            Times::UntilFull => (u64::MAX, FILLING_MAX, LONG_CONCURRENCY_MIN),
+            Times::UntilFull => (u64::MAX, FILLING_MAX, FILLING_CONCURRENCY),
         };
         let filling = Filling {
             rejections: Cell::new(0),
