@@ -124,7 +124,10 @@ impl axum::serve::Listener for ApiListener {
             self.tls.is_none(),
             "axum::serve cannot serve a listener with TLS; use roomcast::api::serve"
         );
-        Self::accept(self).await
+        let (mut permitted, remote) = Self::accept(self).await;
+        // axum keeps a spare connection alive, and would never release this permit.
+        permitted.spare = None;
+        (permitted, remote)
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -214,5 +217,23 @@ mod tests {
         assert!((&mut third).now_or_never().is_none());
         first.spare = None;
         third.await;
+    }
+
+    #[tokio::test]
+    async fn spare_connections_that_axum_serves_do_not_block_the_port() {
+        let bound = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = bound.local_addr().unwrap();
+        let mut listener = ApiListener::new(bound, 8);
+        let mut connections = Vec::new();
+        for _ in 0..9 {
+            let caller = TcpStream::connect(address).await.unwrap();
+            connections.push((caller, axum::serve::Listener::accept(&mut listener).await));
+        }
+        // Only the spare connection stays open.
+        connections.drain(..8);
+        let _caller = TcpStream::connect(address).await.unwrap();
+        let accepting = axum::serve::Listener::accept(&mut listener);
+        let deadline = std::time::Duration::from_secs(30);
+        tokio::time::timeout(deadline, accepting).await.unwrap();
     }
 }
