@@ -37,6 +37,13 @@ const TLS_OWNER: &str = "TLS handshakes";
 /// A round ends after all of these have been dropped.
 type Turn = mpsc::Sender<()>;
 
+/// The order in which one owner's waiting tasks get their turns.
+#[derive(Clone, Copy)]
+enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
 /// Hands out turns in rounds. Owners take turns, and an owner is usually a namespace.
 #[derive(Debug)]
 pub struct Turns {
@@ -75,10 +82,15 @@ impl Turns {
 
     /// Waits until input that costs as much as `units` small events may be handled. Cancel safe.
     pub async fn take(self: &Arc<Self>, units: usize, owner: impl FnOnce() -> Arc<str>) {
-        let spend = |left: usize| (left > 0).then(|| left.saturating_sub(units));
-        if units > INSTALLMENT_UNITS || self.left.fetch_update(Relaxed, Relaxed, spend).is_err() {
-            Box::pin(self.wait(units, owner())).await;
+        if !self.try_take(units) {
+            Box::pin(self.wait(units, owner(), Order::OldestFirst)).await;
         }
+    }
+
+    /// Spends the units, if they may be handled in this round.
+    fn try_take(&self, units: usize) -> bool {
+        let spend = |left: usize| (left > 0).then(|| left.saturating_sub(units));
+        units <= INSTALLMENT_UNITS && self.left.fetch_update(Relaxed, Relaxed, spend).is_ok()
     }
 
     /// Waits until a new connection may begin its TLS handshake. Cancel safe.
@@ -89,7 +101,10 @@ impl Turns {
     /// # Errors
     /// The connection has waited too long, and must be closed.
     pub async fn take_for_tls(self: &Arc<Self>) -> io::Result<()> {
-        let turn = self.take(TLS_UNITS, || TLS_OWNER.into());
+        if self.try_take(TLS_UNITS) {
+            return Ok(());
+        }
+        let turn = Box::pin(self.wait(TLS_UNITS, TLS_OWNER.into(), Order::NewestFirst));
         let taken = timeout(limits::HANDSHAKE_WAIT_MAX, turn).await;
         Ok(taken.inspect_err(|_| self.note_delay(TLS_OWNER.into()))?)
     }
@@ -99,7 +114,7 @@ impl Turns {
         self.state.lock().last_delayed = Some(owner);
     }
 
-    async fn wait(self: &Arc<Self>, units: usize, owner: Arc<str>) {
+    async fn wait(self: &Arc<Self>, units: usize, owner: Arc<str>, order: Order) {
         let (since, (reply, turn)) = (Instant::now(), oneshot::channel());
         {
             let state = &mut *self.state.lock();
@@ -108,13 +123,15 @@ impl Turns {
             if queue.is_empty() {
                 state.order.push_back(Arc::clone(&owner));
             }
-            if &*owner == TLS_OWNER {
-                queue.push_front((units, reply));
-                while queue.back().is_some_and(|(_, reply)| reply.is_closed()) {
-                    queue.pop_back();
+            match order {
+                Order::OldestFirst => queue.push_back((units, reply)),
+                Order::NewestFirst => {
+                    queue.push_front((units, reply));
+                    // No round reaches the cancelled tasks while newer ones keep arriving.
+                    while queue.back().is_some_and(|(_, reply)| reply.is_closed()) {
+                        queue.pop_back();
+                    }
                 }
-            } else {
-                queue.push_back((units, reply));
             }
             if !has_task {
                 edge::spawn(Arc::clone(self).run_rounds());
