@@ -67,17 +67,23 @@ async fn assert_whole_history(cluster: &Cluster) {
     }
 }
 
-#[tokio::test]
-async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reported() {
+/// Starts three nodes with this number of groups, and publishes all events.
+async fn start_with_events(groups: &str) -> Cluster {
     let spec = ClusterSpec::new(3)
-        .flag("--groups", "1")
+        .flag("--groups", groups)
         .flag("--retention-min", "10m");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let cluster = Cluster::start(&spec).await.unwrap();
     for number in 0..EVENTS {
         publish(&cluster, number).await;
         // The log gets a checkpoint every second. Without a later one, damage puts a disk in doubt.
         sleep(POLL).await;
     }
+    cluster
+}
+
+#[tokio::test]
+async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reported() {
+    let mut cluster = start_with_events("1").await;
     for node in 0..3 {
         wait_stored(&cluster, node, EVENTS - 1).await;
     }
@@ -119,15 +125,7 @@ async fn flipped_bits_in_different_entries_on_all_nodes_are_repaired_and_reporte
 /// A node checks one group every five seconds, so a round over 16 groups would exceed the deadline.
 #[tokio::test]
 async fn a_repair_takes_no_longer_with_many_groups() {
-    let spec = ClusterSpec::new(3)
-        .flag("--groups", "16")
-        .flag("--retention-min", "10m");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
-    for number in 0..EVENTS {
-        publish(&cluster, number).await;
-        // A checkpoint must follow the damaged entry.
-        sleep(POLL).await;
-    }
+    let mut cluster = start_with_events("16").await;
     wait_stored(&cluster, 2, EVENTS - 1).await;
     cluster.nodes[2].kill9().unwrap();
     let (path, at) = wait_stored(&cluster, 2, 0).await;
