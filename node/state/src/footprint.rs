@@ -65,6 +65,11 @@ pub(crate) fn join(rooms: &[impl AsRef<str>], memberships: usize) -> u64 {
     new_rooms(rooms) + SET * rooms.len() as u64 + MEMBERSHIP * memberships as u64
 }
 
+/// The cost of a session's detail that has a name.
+pub(crate) fn detail(name: &str) -> u64 {
+    DETAIL + text(name.len())
+}
+
 /// The cost of a session whose rooms are all new.
 pub(crate) fn connect(rooms: &[impl AsRef<str>], data: &[u8]) -> u64 {
     SESSION + ROOM + text(data.len()) + join(rooms, rooms.len() + 1)

@@ -15,6 +15,9 @@
 //!   would leave almost nothing. Growth must leave 16 times its size there, and a new namespace
 //!   must leave more. Small events are therefore rejected last. Those of the lightest namespaces
 //!   have an overdraft, because floods in several groups can overshoot the budget.
+//! - **The last eighth of the sessions' budget is for the small sessions of light owners**, and
+//!   the sixteenth before it for their other sessions. Joins therefore cannot keep a quiet
+//!   customer's users from connecting, even if several groups overshoot together.
 //! - **A group's lifecycle records may hold an eighth of the events' free memory, and so may the
 //!   last dropped positions of deleted rooms.** Their readers already handle gaps.
 //! - **A publish pays in advance** if a room rule will extend its event, and for each durable
@@ -43,6 +46,13 @@ const RESERVE_DIVISOR: u64 = 16;
 
 /// A light owner holds at most this fraction of a budget. Part of the format.
 const LIGHT_DIVISOR: u64 = 256;
+
+/// This fraction of the sessions' budget is reserved for the small sessions of light owners. Floods
+/// of joins in four groups have overshot by more than a twentieth. Part of the format.
+const SMALL_SESSIONS_DIVISOR: u64 = 8;
+
+/// A small session counts for at most this much, or about eight rooms. Part of the format.
+const SMALL_SESSION_BYTES: u64 = 8 * 1024;
 
 /// Growth must leave this many times its size of the reserve. Part of the format.
 const HEADROOM_FACTOR: u64 = 16;
@@ -101,6 +111,8 @@ pub(crate) struct NamespaceHolding {
     pub(crate) footprint: Footprint,
     /// The part that belongs to the identity that asks for more, if it has one.
     pub(crate) of_identity: Option<u64>,
+    /// The part that belongs to the session that grows, or 0.
+    pub(crate) of_session: u64,
 }
 
 /// The memory for one kind of growth in all groups, as one group sees it.
@@ -229,11 +241,22 @@ impl MemoryUse {
         let is_identity_within = of_identity.is_none_or(|own| held.min(own) + bytes <= free);
         // Many light owners together can use up the reserve, so the smallest growth stops last.
         let headroom = HEADROOM_FACTOR * bytes + holding.map_or(NAMESPACE_HEADROOM, |_| 0);
+        let kept = match growth {
+            Growth::Sessions(_) if self.is_divided => capacity / SMALL_SESSIONS_DIVISOR,
+            _ => 0,
+        };
+        let is_small =
+            holding.map_or(0, |holding| holding.of_session) + bytes <= SMALL_SESSION_BYTES;
+        let headroom = if is_small {
+            headroom
+        } else {
+            headroom.max(kept)
+        };
         let is_light = held + bytes <= capacity / LIGHT_DIVISOR && headroom <= free;
         // The group will assume this growth of its rivals too, which must not take the reserve.
         let assumed = bytes.saturating_mul(budget.rivals * u64::from(self.is_divided));
         let respects_reserve =
-            is_light || free.saturating_sub(assumed) >= capacity / RESERVE_DIVISOR;
+            is_light || free.saturating_sub(assumed) >= capacity / RESERVE_DIVISOR + kept;
         (is_identity_within && respects_reserve && is_within_share(held + bytes, free))
             || (holding.is_some() && self.may_overdraw(held, growth))
     }

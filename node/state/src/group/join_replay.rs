@@ -29,10 +29,33 @@ use super::rooms::distinct;
 use super::{GroupState, OpContext};
 use crate::effects::{JoinOutcome, OpResult, Refusal};
 use crate::features::Feature;
+use crate::footprint;
 use crate::namespaces::NamespaceState;
-use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval};
+use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval, Session};
 
 impl GroupState {
+    /// The most memory that a join's replays add to a session. Below level 10, it needs no
+    /// admission.
+    pub(super) fn replay_bytes(
+        &self,
+        session: &Session,
+        rooms: &[String],
+        request: Option<&command::ReplayRequest>,
+    ) -> u64 {
+        let Some(request) = request.filter(|_| self.log.has(Feature::MemoryBudgets)) else {
+            return 0;
+        };
+        let after = (request.after).filter(|after| self.has_offset(after.epoch, after.index));
+        let after = after.map(|after| Position::new(after.index, after.op));
+        let now = Position::new(u64::MAX, 0);
+        let may_replay = |room: &&String| {
+            let seen = session.seen_after(room, now);
+            seen.is_none_or(|seen| after < Some(seen))
+        };
+        let replayed = rooms.iter().filter(may_replay);
+        replayed.map(|room| footprint::detail(room)).sum()
+    }
+
     /// Records the replays of a join, after the sessions have entered the rooms.
     pub(super) fn start_replays(
         &mut self,

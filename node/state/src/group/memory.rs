@@ -146,11 +146,23 @@ impl GroupState {
         identity: Option<&str>,
         growth: Growth,
     ) -> Result<(), Refusal> {
+        self.admit_for(namespace, identity, None, growth)
+    }
+
+    /// Like [`Self::admit`], for growth that concerns an existing session.
+    pub(super) fn admit_for(
+        &self,
+        namespace: &str,
+        identity: Option<&str>,
+        session: Option<&Session>,
+        growth: Growth,
+    ) -> Result<(), Refusal> {
         let holding = || {
             let namespace = self.namespaces.get(namespace)?;
             Some(NamespaceHolding {
                 footprint: namespace.counted(),
                 of_identity: identity.and_then(|identity| namespace.usage().of_user(identity)),
+                of_session: session.map_or(0, |session| session.footprint().of_user),
             })
         };
         if self
@@ -252,8 +264,8 @@ impl GroupState {
 
     /// Like [`Self::admit`], for bytes that an existing session gains.
     pub(super) fn admit_to_session(&self, session: &Session, bytes: u64) -> Result<(), Refusal> {
-        let identity = session.identity.as_deref();
-        self.admit(&session.namespace, identity, Growth::Sessions(bytes))
+        let (identity, growth) = (session.identity.as_deref(), Growth::Sessions(bytes));
+        self.admit_for(&session.namespace, identity, Some(session), growth)
     }
 
     /// Returns the bytes that lifecycle records may hold, and likewise tombstones.

@@ -10,12 +10,13 @@ use roomcast_types::ids::{Position, SocketId};
 use super::sessions::bytes16;
 use super::thin::Touch;
 use super::{AFFECTED_MAX, GroupState, OpContext, SERVER_TARGETS_MAX};
+use crate::access::RoomGrant;
 use crate::effects::{Effect, OpResult, Refusal};
 use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
 use crate::records::LifecycleKind;
-use crate::sessions::{Closure, OpenInterval};
+use crate::sessions::{Closure, OpenInterval, Session};
 use crate::work::LOOKUPS_PER_UNIT;
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
@@ -41,7 +42,9 @@ impl GroupState {
             // The private room does not count.
             self.check_room_count(session.open.len() - 1 + new.len())?;
         }
-        self.admit_to_session(session, footprint::join(&new, new.len()))?;
+        let details = self.replay_bytes(session, &join.rooms, join.replay.as_ref())
+            + self.grant_bytes(session, &grants);
+        self.admit_to_session(session, footprint::join(&new, new.len()) + details)?;
         let id = session.id;
         let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
         self.add_to_rooms(ctx.position, &id, &new, effects);
@@ -55,6 +58,16 @@ impl GroupState {
             return Ok(OpResult::Done);
         };
         Ok(self.start_replays(ctx.position, &[id], &join.rooms, request, join.by_server))
+    }
+
+    /// The memory that a session gains with these grants. Below level 10, it needs no admission.
+    fn grant_bytes(&self, session: &Session, grants: &[RoomGrant]) -> u64 {
+        let is_new = |grant: &&RoomGrant| session.find_grant(&grant.room).is_err();
+        let bytes = |it: &RoomGrant| footprint::detail(&it.room) + footprint::detail(&it.token.id);
+        match self.log.has(Feature::MemoryBudgets) {
+            true => grants.iter().filter(is_new).map(bytes).sum(),
+            false => 0,
+        }
     }
 
     /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
@@ -204,7 +217,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let ids = self.select_sessions(join.sockets.as_ref(), &join.rooms)?;
-        let mut entered = Vec::with_capacity(ids.len());
+        let (mut entered, mut replay_bytes) = (Vec::with_capacity(ids.len()), 0);
         // All or nothing: if any session would exceed its room limit, no session joins.
         for &id in &ids {
             let session = self
@@ -216,11 +229,14 @@ impl GroupState {
             }
             let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
             entered.push((id, new));
+            replay_bytes += self.replay_bytes(session, &join.rooms, join.replay.as_ref());
         }
         let added = entered.iter().map(|(_, new)| new.len()).sum::<usize>();
-        if let Some(sockets) = join.sockets.as_ref().filter(|_| added > 0) {
-            let growth = Growth::Sessions(footprint::join(&join.rooms, added));
-            self.admit(&sockets.namespace, None, growth)?;
+        let room_bytes = footprint::join(&join.rooms, added) * u64::from(added > 0);
+        // A join of many sessions is large in any case, so one session stands for all.
+        if let Some(first) = ids.first().and_then(|id| self.session_by_id(id)) {
+            let growth = Growth::Sessions(room_bytes + replay_bytes);
+            self.admit_for(&first.namespace, None, Some(first), growth)?;
         }
         for (id, new) in entered {
             self.add_to_rooms(ctx.position, &id, &new, effects);

@@ -262,7 +262,7 @@ impl Session {
         (now_s < grant.expires_s).then_some(grant)
     }
 
-    pub(super) fn find_grant(&self, room: &str) -> Result<usize, usize> {
+    pub(crate) fn find_grant(&self, room: &str) -> Result<usize, usize> {
         self.grants
             .binary_search_by(|grant| (*grant.room).cmp(room))
     }
@@ -476,7 +476,7 @@ impl Session {
 
 impl Session {
     pub(crate) fn footprint(&self) -> SessionFootprint {
-        let detail = |name: &str| footprint::DETAIL + footprint::text(name.len());
+        use footprint::detail;
         let replayed = self.replays.iter().flat_map(|it| &it.intervals);
         let details = (self.closed.iter().map(|it| detail(&it.room)))
             .chain(replayed.map(|it| detail(&it.room)))

@@ -25,6 +25,7 @@ pub(crate) fn of_socket(n: usize, line: &str) -> Op {
     match op.kind.as_mut().expect("a kind") {
         Kind::Connect(connect) => (connect.id, connect.pid) = (id(n), id(n)),
         Kind::Publish(publish) if publish.socket.is_some() => publish.socket = socket,
+        Kind::Join(join) => join.socket = socket,
         Kind::Leave(leave) => leave.socket = socket,
         Kind::Away(away) => away.socket = socket,
         _ => {}
@@ -166,6 +167,29 @@ fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
 }
 
 #[test]
+fn joins_of_many_light_namespaces_leave_memory_for_new_clients() {
+    for replay in ["", "last=1"] {
+        let mut group = Group::configured(FEATURE_LEVEL, "lifecycle_records=0");
+        repeat(&mut group, 0..300, "publish server /{n} to=a");
+        repeat(&mut group, 0..300, "connect s1 /{n} as=u rooms=a");
+        // Each round adds a few kilobytes to every session.
+        let is_full = (0..100).any(|round| {
+            limit(&mut group, CAPACITY / 2);
+            let rooms = ["a", "b", "c"].map(|room| format!("{{long}}{round}{room}"));
+            let join = format!("join s1#1 {} {replay}", rooms.join(" "));
+            repeat(&mut group, 0..300, &join) == vec![OVERLOADED; 300]
+        });
+        assert!(is_full && group.state.memory_bytes() < CAPACITY / 2 * 15 / 16);
+        for first in (1000..1050).step_by(10) {
+            limit(&mut group, CAPACITY / 2);
+            let login = "connect s1 /quiet{n} as=u rooms=a,b";
+            let logins = repeat(&mut group, first..first + 10, login);
+            assert_eq!(logins, vec![OpResult::Done; 10], "{replay}");
+        }
+    }
+}
+
+#[test]
 fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
     let mut group = Group::configured(FEATURE_LEVEL, "");
     let quiet = ["publish server /quiet to=a"];
@@ -295,7 +319,9 @@ fn a_lowered_limit_rejects_only_growth_and_drops_no_event() {
         "publish server / to=a",
         "connect s2 / pid=p2",
         "join s1#1 c",
+        "join s1#1 a last=1",
         "sockets-join / c",
+        "sockets-join / a last=1",
         "set-data s1 / 123",
         "set-status s1#1 1",
     ] {
