@@ -264,3 +264,31 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     let members = eve.unwrap().ask("members", &[json!("d")]).await.unwrap();
     assert_eq!(members["count"], 0, "{members}");
 }
+
+#[tokio::test]
+async fn a_small_gateway_stops_large_sessions_and_still_admits_new_clients() {
+    let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
+    let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    wait_until_thin(&cluster, [0.0; 3]).await;
+    let names = Vec::from_iter((0..900).map(|room| format!("{room:0200}")));
+    let rooms = [json!(names)];
+    let (mut sessions, mut ack) = (Vec::new(), json!({ "ok": true }));
+    while ack["ok"] == true {
+        assert!(sessions.len() < 100, "the copies exceed the pool's 60 MiB");
+        let mut session = open(&cluster, BUSY, &format!("user{}", sessions.len())).await;
+        ack = session.ask("join", &rooms).await.unwrap();
+        sessions.push(session);
+    }
+    assert_eq!(ack["error"]["code"], "overloaded", "{ack}");
+    assert!(sessions.len() > 50, "{}", sessions.len());
+    open(&cluster, BUSY, "ann").await.join("r").await.unwrap();
+
+    for name in &names {
+        let left = sessions[0].ask("leave", &[json!(name)]).await.unwrap();
+        assert_eq!(left["ok"], true, "{left}");
+    }
+    let half = [json!(names[..450])];
+    let joined = sessions.last_mut().unwrap().ask("join", &half).await;
+    assert_eq!(joined.unwrap()["ok"], true);
+}

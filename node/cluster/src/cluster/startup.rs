@@ -78,8 +78,8 @@ fn new_replica(
     turn: &Arc<tokio::sync::Mutex<()>>,
 ) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
     let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
-    let replica = Replica::new(group, effects).holding(holding).within(budget);
-    let replica = replica.restoring_in(turn);
+    let replica = Replica::new(group, effects).holding(holding, memory);
+    let replica = replica.within(budget).restoring_in(turn);
     (Arc::new(replica.queuing(memory.effects_bytes())), applied)
 }
 

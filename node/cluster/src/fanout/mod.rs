@@ -362,6 +362,10 @@ impl<S: SocketHooks> Fanout<S> {
     fn joined(&mut self, at: Position, socket: SocketId, owner: Incarnation, rooms: Vec<Arc<str>>) {
         if let Some(local) = self.index.get_owned(socket, owner) {
             local.note_join(at);
+            if self.replica.has_outgrown_memory(&socket) {
+                roomcast_platform::metrics::overloads("connections").increment(1);
+                local.session.close(CloseReason::Overloaded);
+            }
             self.index.join(socket, &rooms);
         } else if self.pending.incarnation() == owner {
             self.arriving.push((socket, rooms));

@@ -334,8 +334,11 @@ impl Group {
             completion.fail(OperationError::Unavailable);
             return;
         }
+        let Ok(growth) = self.replica.reserve_growth(&kind) else {
+            return completion.fail(OperationError::Overloaded);
+        };
         self.submissions
-            .submit(socket, kind, completion, is_ordered);
+            .submit(socket, kind, completion, is_ordered, growth);
     }
 
     /// Submits a report about this node, after its earlier operations. Returns false, and

@@ -69,7 +69,7 @@ struct InFlight {
     deadline: Option<Instant>,
     /// When its grant was requested, if it has one.
     requested: Option<Instant>,
-    _memory: Vec<Option<Reservation>>,
+    _memory: Vec<[Option<Reservation>; 2]>,
 }
 
 /// The proposer task of one group.
@@ -371,7 +371,7 @@ impl<L: Leader> Proposer<L> {
                     kind: Some(it.kind),
                 },
                 it.completion,
-                it.memory,
+                [it.memory, it.growth],
             )
         };
         let (ops, completions, memory): (Vec<_>, Vec<_>, Vec<_>) =

@@ -51,6 +51,8 @@ pub(crate) struct Submission {
     /// Held until the operation is applied. `None` for small operations whose number is bounded by
     /// the number of sockets.
     pub(super) memory: Option<Reservation>,
+    /// What the operation adds to a thin gateway's sessions. It is held for the same time.
+    pub(super) growth: Option<Reservation>,
 }
 
 impl Submission {
@@ -64,6 +66,7 @@ impl Submission {
             deadline: None,
             is_ordered: false,
             memory: None,
+            growth: None,
         }
     }
 
@@ -172,6 +175,7 @@ impl Submissions {
         kind: Kind,
         completion: Completion,
         is_ordered: bool,
+        growth: Option<Reservation>,
     ) {
         let namespace = match socket {
             Some(socket) => Arc::clone(&socket.namespace),
@@ -190,7 +194,7 @@ impl Submissions {
             ),
             _ => completion,
         };
-        submission.is_ordered = is_ordered;
+        (submission.is_ordered, submission.growth) = (is_ordered, growth);
         submission.deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
         self.reserve_and_send(submission);
     }

@@ -6,6 +6,7 @@
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
+//! - `copy_memory`: bounds the sessions that a thin gateway holds.
 //! - `idle_streams`: wakes the streams that an entry concerns.
 //! - `losses`: reports the events that no member has any more.
 //! - `remote`: carries a read to another node, and its result back.
@@ -15,6 +16,7 @@
 //! - `apply_time`: the longest time that an entry has recently taken.
 
 pub(crate) mod apply_time;
+mod copy_memory;
 pub(crate) mod history;
 mod idle_streams;
 mod losses;
@@ -33,9 +35,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
-use roomcast_platform::memory::Memory;
+use roomcast_platform::memory::{Memory, Reservation};
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::{edge, probe};
+use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
@@ -44,12 +47,13 @@ use roomcast_state::thin::{LocalState, Page};
 use roomcast_state::{
     AppliedEntry, Effect, Feature, GroupState, RecentRequests, StateBytes, WindowCuts,
 };
-use roomcast_types::ids::{GroupId, NodeId, Position};
+use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
 
 use apply_time::ApplyTime;
+use copy_memory::{CopyMemory, NoMemory};
 use idle_streams::IdleStreams;
 use losses::Losses;
 use setting_changes::Changes;
@@ -131,6 +135,8 @@ pub struct Replica {
     bytes_applied: AtomicU64,
     /// The memory of the state. Other groups read it without waiting for apply.
     state_bytes: parking_lot::Mutex<StateBytes>,
+    /// Set on a gateway that may become thin.
+    copies: Opaque<Option<CopyMemory>>,
     /// Locked while one of the node's groups holds both its old state and its new one.
     restore_turn: Arc<Mutex<()>>,
     /// The number of snapshots that have replaced the state.
@@ -172,6 +178,7 @@ impl Replica {
             entries_applied: roomcast_platform::metrics::entries_applied(),
             bytes_applied: AtomicU64::new(0),
             state_bytes: parking_lot::Mutex::default(),
+            copies: Opaque::new(None),
             restore_turn: Arc::default(),
             restores: AtomicU64::new(0),
             rechecks: AtomicU64::new(0),
@@ -189,8 +196,27 @@ impl Replica {
     }
 
     /// Sets how the state is held. The default is that of a member.
-    pub(crate) fn holding(self, holding: Holding) -> Self {
-        Self { holding, ..self }
+    pub(crate) fn holding(self, holding: Holding, memory: &Memory) -> Self {
+        let may_be_thin = matches!(holding, Holding::ThinGateway(_));
+        Self {
+            holding,
+            copies: Opaque::new(may_be_thin.then(|| CopyMemory::new(&memory.connections))),
+            ..self
+        }
+    }
+
+    /// Reserves the memory that an operation adds to a thin gateway's sessions.
+    pub(crate) fn reserve_growth(&self, kind: &Kind) -> Result<Option<Reservation>, NoMemory> {
+        match &*self.copies {
+            Some(copies) if copy_memory::may_grow(kind) => copies.reserve(&self.state.read(), kind),
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether a thin gateway lacks the memory for a socket whose session has grown.
+    pub(crate) fn has_outgrown_memory(&self, socket: &SocketId) -> bool {
+        Option::as_ref(&self.copies).is_some_and(CopyMemory::is_overfull)
+            && copy_memory::is_large(&self.state.read(), socket)
     }
 
     /// Limits the memory of the updates for gateways.
@@ -489,6 +515,9 @@ impl StateMachine for Replica {
             let before = state.position().index;
             let misplaced = || RestoreError("a page of effects is out of order".to_owned());
             let entries = state.apply_page(page).ok_or_else(misplaced)?;
+            if let Some(copies) = &*self.copies {
+                copies.follow(&mut state, is_start);
+            }
             self.epoch
                 .store(state.epoch().unwrap_or(0), Ordering::Release);
             if let Some(origins) = origins {

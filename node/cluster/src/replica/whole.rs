@@ -74,7 +74,8 @@ mod tests {
             (Holding::ThinGateway(9), false),
         ] {
             let (effects, _applied) = tokio::sync::mpsc::channel(1);
-            let replica = Arc::new(Replica::new(0, effects).holding(holding));
+            let memory = roomcast_platform::memory::Memory::unlimited();
+            let replica = Arc::new(Replica::new(0, effects).holding(holding, &memory));
             assert_eq!(replica.whole().is_some(), is_whole);
             let start = Page::encode_start(&GroupState::new(), Vec::new());
             assert_eq!(replica.apply_effects(start).await.is_err(), is_whole);

@@ -258,9 +258,12 @@ limits! {
         }
         THIN_GATEWAY_CONNECTIONS: str {
             name: "connections", metric: Overloads,
-            counts: "Client connections and sockets on a thin gateway",
+            counts: "Client connections, sockets and sessions on a thin gateway",
             capacity: MemoryParts(20), fairness: Fair,
-            action: "The same", file: "src/client_port/shared.rs",
+            action: "The same. Above seven eighths, a session with more than about eight rooms \
+                gets `overloaded` for further ones. If the server overfills the pool with joins, \
+                such sessions' connections are closed.",
+            file: "cluster/src/replica/copy_memory.rs",
         }
         REQUESTS: str {
             name: "requests", metric: Overloads,

@@ -1,4 +1,4 @@
-//! A thin gateway's copies of its sessions. They are in no index, and count for no memory.
+//! A thin gateway's copies of its sessions. They are in no index of the state.
 
 use std::sync::Arc;
 
@@ -8,6 +8,7 @@ use roomcast_types::ids::{Incarnation, Position, SocketId};
 use super::SessionTable;
 use super::session::{OpenInterval, Presence, Session};
 use crate::access::{RoomGrant, Token};
+use crate::footprint;
 use crate::format::wire_struct;
 
 /// The changed parts of a session.
@@ -79,6 +80,23 @@ impl Patch {
                 by_server: membership.by_server,
             });
         }
+    }
+}
+
+/// The memory that one more room of a session takes on a thin gateway. The copy and the fan-out's
+/// index each have the name. A room of one socket takes about 200 bytes more, and a large room
+/// about 150 bytes less.
+#[must_use]
+pub fn copied_room_bytes(room: &str) -> usize {
+    (footprint::MEMBERSHIP + footprint::ROOM + footprint::text(room.len())) as usize
+}
+
+impl Session {
+    /// The memory that this session takes on a thin gateway.
+    pub(crate) fn copy_bytes(&self) -> usize {
+        let without_rooms = self.footprint().own - footprint::MEMBERSHIP * self.open.len() as u64;
+        let rooms = self.rooms().map(|room| copied_room_bytes(room));
+        without_rooms as usize + rooms.sum::<usize>()
     }
 }
 

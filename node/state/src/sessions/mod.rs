@@ -29,6 +29,7 @@ use roomcast_types::ids::{Pid, SocketId};
 
 pub(crate) use self::by_namespace::NamespaceSessions;
 pub(crate) use self::copies::Patch;
+pub use self::copies::copied_room_bytes;
 pub(crate) use self::cursors::Cursors;
 pub(crate) use self::encoding::{read_session, write_session};
 use self::index::SessionIndex;

@@ -190,6 +190,9 @@ fn current_fields(it: &Session) -> String {
     )
 }
 
+/// The bytes of a gateway's copies in each namespace.
+type Sizes = BTreeMap<Arc<str>, usize>;
+
 struct Gateway {
     node: NodeId,
     local: LocalState,
@@ -226,15 +229,28 @@ impl Gateway {
     }
 }
 
+/// Checks that the sizes which a gateway has reported add up to those of its copies.
+fn check_sizes(local: &mut LocalState, known: &BTreeSet<SocketId>, reported: &mut Sizes) {
+    reported.extend(local.take_resized_namespaces());
+    reported.retain(|_, bytes| *bytes > 0);
+    let mut expected = Sizes::new();
+    for (copy, bytes) in known.iter().filter_map(|id| local.copy_size(id)) {
+        *expected.entry(Arc::clone(&copy.namespace)).or_default() += bytes;
+    }
+    assert_eq!(*reported, expected);
+}
+
 /// Runs a log through a replica and a gateway that becomes thin after entry `thin_from`.
 fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
     let (mut replica, mut sockets) = (Replica::default(), Sockets::default());
     let mut gateway: Option<Gateway> = None;
+    let (mut known, mut sizes) = (BTreeSet::new(), Sizes::new());
     for (entry, index) in log.iter().zip(1..) {
         let had_orphans = replica.state.has_unrecorded_detach(Position::ZERO);
         let effects = replica.apply(entry);
         let own = gateway.as_ref().map(|it| it.incarnation(&replica.state));
         let own = own.unwrap_or_default();
+        known.extend(replica.state.sessions().map(|session| session.id));
         let mut expected = Vec::new();
         for effect in &effects {
             let is_detach = matches!(effect, Effect::Detached { node: of, .. } if *of == node);
@@ -260,6 +276,7 @@ fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
         }
         assert_eq!(received, expected, "entry {index}");
         gateway.check_state(&replica.state);
+        check_sizes(&mut gateway.local, &known, &mut sizes);
     }
 }
 

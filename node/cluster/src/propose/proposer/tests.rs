@@ -196,6 +196,7 @@ impl Rig {
             kind: op(name).kind.unwrap(),
             bytes: bytes.max(name.len()),
             memory: None,
+            growth: None,
             completion: Completion::Call(Box::new(call)),
             deadline,
         };

@@ -1,6 +1,6 @@
 //! The state of a group on one node, and the reads that every kind of node can do without help.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
@@ -46,6 +46,8 @@ struct Thin {
     detached: Incarnation,
     /// The namespaces of the copies.
     namespaces: BTreeMap<Arc<str>, NamespaceUse>,
+    /// The namespaces whose bytes have changed since they were last taken.
+    resized: BTreeSet<Arc<str>>,
     /// When the gateway lost each session, with the generation of its copy. Oldest first.
     departed: VecDeque<(u64, SocketId, u64)>,
     /// The state that this one has replaced, and the log time of that. It has the sessions of the
@@ -56,6 +58,8 @@ struct Thin {
 #[derive(Debug, Default)]
 struct NamespaceUse {
     copies: usize,
+    /// The memory of the copies.
+    bytes: usize,
     room_count: usize,
 }
 
@@ -320,6 +324,35 @@ impl LocalState {
     pub fn held_count(&self) -> usize {
         self.state.sessions.len()
     }
+
+    /// Returns the namespaces whose copies have changed their size since the last call, with the
+    /// bytes that they take now.
+    pub fn take_resized_namespaces(&mut self) -> Vec<(Arc<str>, usize)> {
+        let Some(thin) = &mut self.thin else {
+            return Vec::new();
+        };
+        let with_bytes = |name: Arc<str>| {
+            let bytes = thin.namespaces.get(&name).map_or(0, |used| used.bytes);
+            (name, bytes)
+        };
+        let resized = std::mem::take(&mut thin.resized);
+        resized.into_iter().map(with_bytes).collect()
+    }
+
+    /// Returns a thin gateway's copy of a session, and the bytes that it takes.
+    #[must_use]
+    pub fn copy_size(&self, id: &SocketId) -> Option<(&Session, usize)> {
+        let copy = self.thin.as_ref().and(self.state.session_by_id(id))?;
+        Some((copy, copy.copy_bytes()))
+    }
+
+    /// Returns the average size of a thin gateway's copies in a namespace, or 0 without any.
+    #[must_use]
+    pub fn average_copy_bytes(&self, namespace: &str) -> usize {
+        let thin = self.thin.as_ref();
+        let used = thin.and_then(|thin| thin.namespaces.get(namespace));
+        used.map_or(0, |used| used.bytes / used.copies)
+    }
 }
 
 impl Thin {
@@ -348,8 +381,9 @@ impl Thin {
                         continue;
                     };
                     let now_us = state.log.time_us();
-                    let owner = copy.owner;
+                    let (owner, bytes) = (copy.owner, copy.copy_bytes());
                     patch.apply(copy);
+                    self.resize(&copy.namespace, bytes, copy.copy_bytes());
                     if copy.owner != owner {
                         self.departed.push_back((now_us, id, copy.generation));
                     }
@@ -367,18 +401,31 @@ impl Thin {
         self.remove(state, &session.id);
         let used = self.namespaces.entry(Arc::clone(&session.namespace));
         used.or_default().copies += 1;
+        self.resize(&session.namespace, 0, session.copy_bytes());
         state.sessions.insert_copy(session);
     }
 
     fn remove(&mut self, state: &mut GroupState, id: &SocketId) {
-        if let Some(copy) = state.sessions.remove_copy(id)
-            && let Some(used) = self.namespaces.get_mut(&copy.namespace)
-        {
-            used.copies -= 1;
-            if used.copies == 0 {
-                self.namespaces.remove(&copy.namespace);
-            }
+        let Some(copy) = state.sessions.remove_copy(id) else {
+            return;
+        };
+        let used = self.resize(&copy.namespace, copy.copy_bytes(), 0);
+        used.copies -= 1;
+        if used.copies == 0 {
+            debug_assert_eq!(used.bytes, 0, "only copies take bytes");
+            self.namespaces.remove(&copy.namespace);
         }
+    }
+
+    /// Records a change of one copy's bytes.
+    fn resize(&mut self, namespace: &Arc<str>, before: usize, after: usize) -> &mut NamespaceUse {
+        if before != after {
+            self.resized.insert(Arc::clone(namespace));
+        }
+        let used = self.namespaces.get_mut(namespace);
+        let used = used.expect("the namespace of each copy is listed");
+        used.bytes = used.bytes + after - before;
+        used
     }
 
     /// Marks the sessions of one of the gateway's incarnations as away. It gets no more updates

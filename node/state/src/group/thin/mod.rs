@@ -39,6 +39,7 @@ mod page;
 mod router;
 mod update;
 
+pub use crate::sessions::copied_room_bytes;
 pub(crate) use journal::{Journal, Touch};
 pub use local::LocalState;
 pub use page::{Header, Mark, Page, SettingOrigin};
