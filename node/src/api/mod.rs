@@ -3,6 +3,7 @@
 //! - `messages`: conversions between protobuf messages and the node's types.
 //! - `caller`: the namespaces that a request may use.
 //! - `operations`: the data operations that both protocols share.
+//! - `paced`: sends an event stream at its consumer's pace.
 //! - `http`: the HTTP routes, their access control and the listener.
 //! - `grpc`: the gRPC service.
 
@@ -11,6 +12,7 @@ pub(crate) mod grpc;
 pub(crate) mod http;
 pub(crate) mod messages;
 pub(crate) mod operations;
+mod paced;
 
 // Released paths.
 #[doc(hidden)]

@@ -14,7 +14,8 @@
 //! - **Replays and streams wait for the pool.** A history request fails as `overloaded` after 2
 //!   seconds. A member never waits for another member's pool, because the two could deadlock.
 //! - **A slow consumer does not hold the pool.** Each read runs in a task that ends when the page
-//!   is complete. A member releases a page when the gateway confirms it, or after 5 seconds.
+//!   is complete. A member releases a page when the gateway confirms it, or after 5 seconds. The
+//!   API's streams keep their pages in another pool.
 //! - **Equal reads are merged.** Each group also runs only one disk read at a time, and each entry
 //!   serves all reads that wait for it. Namespaces take turns. If the disk fails or hangs for 5
 //!   seconds, the other members are asked.

@@ -316,6 +316,15 @@ limits! {
             action: "A replay waits. A history request waits, and then gets `overloaded`.",
             file: "cluster/src/replica/history.rs",
         }
+        STREAM_PAGES: str {
+            name: "reads", metric: Overloads,
+            counts: "Pages above 8 KiB that event streams hold for their consumers",
+            capacity: Derived(|reads| reads, "the size of `reads`"),
+            fairness: Fair,
+            action: "The stream waits. A consumer that accepts nothing for three seconds is \
+                disconnected, and can resume.",
+            file: "src/socketio/rooms/page_memory.rs",
+        }
         DELIVERIES: str {
             name: "deliveries", metric: Overloads,
             counts: "Frames for slow clients, and queued volatile and transient events",

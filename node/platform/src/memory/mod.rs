@@ -113,6 +113,8 @@ pub struct Memory {
     pub backend_events: Arc<Pool>,
     /// Large responses of webhooks.
     pub webhook_responses: Arc<Pool>,
+    /// Large pages of the API's event streams, until their consumers have read them.
+    pub stream_pages: Arc<Pool>,
     /// Each user's part of `requests` for uploads.
     uploads: Arc<Limiter<User>>,
     /// Decides when new work may begin to use the pools.
@@ -143,6 +145,7 @@ impl Memory {
             table::THIN_GATEWAY_CONNECTIONS.limiter_from(part)
         };
         let writes = table::WRITES.limiter_from(part);
+        let reads = table::READS.limiter_from(part);
         Arc::new(Self {
             limit: AtomicUsize::new(limit),
             state_parts,
@@ -150,10 +153,11 @@ impl Memory {
             spare_writes: writes.derive(&table::SPARE_WRITES),
             backend_events: requests.derive(&table::BACKEND_EVENTS),
             webhook_responses: requests.derive(&table::WEBHOOK_RESPONSES),
+            stream_pages: reads.derive(&table::STREAM_PAGES),
             uploads: table::UPLOADS_PER_USER.limiter(),
             requests,
             writes,
-            reads: table::READS.limiter_from(part),
+            reads,
             deliveries: table::DELIVERIES.limiter_from(part),
             connections,
         })
@@ -248,6 +252,7 @@ impl Memory {
             &self.spare_writes,
             &self.backend_events,
             &self.webhook_responses,
+            &self.stream_pages,
         ];
         self.pools().into_iter().chain(secondary)
     }

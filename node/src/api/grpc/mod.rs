@@ -1,17 +1,20 @@
 //! The gRPC services `roomcast.v1.Api` and `roomcast.v1.Namespaces` on the API port.
 //!
 //! - `service`: passes each call's message unchanged to `operations`.
+//! - `follow`: encodes the response of `Follow`.
 //! - `namespaces`: the same for the second service.
 //!
 //! The generated server traits are public, so a new method in a released service would break the
 //! programs that implement it.
 
+mod follow;
 mod namespaces;
 mod service;
 
 use std::sync::Arc;
 
 use axum::Router;
+use axum::middleware::map_response;
 use roomcast_proto::api::api_server::ApiServer;
 use roomcast_proto::api::namespaces_server::NamespacesServer;
 use roomcast_types::limits;
@@ -28,5 +31,6 @@ pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Rou
     let api = ApiServer::from_arc(service).max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);
     Router::new()
         .route_service("/roomcast.v1.Api/{*call}", api)
+        .route_layer(map_response(follow::replace_body))
         .route_service("/roomcast.v1.Namespaces/{*call}", namespaces)
 }

@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::stream;
 use roomcast_platform::metrics;
 use roomcast_proto::api::api_server::Api;
 use roomcast_proto::api::{
@@ -17,10 +16,11 @@ use roomcast_proto::api::{
 };
 use tonic::{Code, Request, Response, Status};
 
+use super::follow::FollowBody;
 use crate::api::http::{StatusOptions, StatusSource, status_json};
 use crate::api::messages;
 use crate::api::operations::Operations;
-use crate::socketio::{Follow, Refusal};
+use crate::socketio::Refusal;
 
 pub(super) struct Service {
     pub(super) operations: Arc<Operations>,
@@ -41,12 +41,11 @@ pub(super) fn respond<T>(
     outcome
 }
 
-type FollowStream = BoxStream<'static, Result<Followed, Status>>;
 pub(super) type GrpcResult<T> = Result<Response<T>, Status>;
 
 #[tonic::async_trait]
 impl Api for Service {
-    type FollowStream = FollowStream;
+    type FollowStream = stream::Empty<Result<Followed, Status>>;
 
     async fn publish(&self, request: Request<PublishRequest>) -> GrpcResult<PublishResponse> {
         let operations = self.operations.for_request(request.extensions());
@@ -194,19 +193,9 @@ impl Api for Service {
     async fn follow(&self, request: Request<FollowRequest>) -> GrpcResult<Self::FollowStream> {
         let operations = self.operations.for_request(request.extensions());
         let follow = operations.follow(request.into_inner());
-        respond("Follow", follow.map(stream))
+        let follow = respond("Follow", follow)?.into_inner();
+        let mut response = Response::new(stream::empty());
+        response.extensions_mut().insert(FollowBody::new(follow));
+        Ok(response)
     }
-}
-
-/// Streams until the consumer disconnects or an error occurs. After an error, the consumer resumes
-/// from its last offset.
-fn stream(follow: Follow) -> FollowStream {
-    let items = stream::unfold(Some(follow), |follow| async {
-        let mut follow = follow?;
-        match follow.next_with_source().await {
-            Ok(followed) => Some((Ok(messages::followed(followed)), Some(follow))),
-            Err(error) => Some((Err(messages::refusal_status(&error.into())), None)),
-        }
-    });
-    items.boxed()
 }

@@ -32,3 +32,7 @@ pub(crate) use target::{
 
 #[cfg(test)]
 mod tests;
+
+/// Why the node has ended an event stream whose consumer did not read.
+pub(crate) const STALLED_STREAM: &str =
+    "the consumer has stalled while this node's memory was scarce";

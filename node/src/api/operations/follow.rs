@@ -33,7 +33,7 @@ impl Operations {
             events: request.events,
             lifecycle: request.lifecycle,
         };
-        let follow = io.follow(options);
+        let follow = io.follow(options).map(Follow::within_pool);
         follow.map_err(|error| to_refusal(&io, error, "the follow request is not valid"))
     }
 }

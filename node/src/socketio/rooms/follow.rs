@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use roomcast_cluster::{Group, IdleStream, Wait};
 use roomcast_platform::limiter::{NamespaceKey, Permit};
+use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::public::Event;
@@ -19,11 +20,17 @@ use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::history::entry_bytes;
+use super::page_memory::PageMemory;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
 /// The pause before a thin gateway repeats an empty page, because each costs a call to a replica.
 const THIN_PAUSE: Duration = Duration::from_millis(25);
+
+/// The memory of an item in a page, without its texts.
+const ITEM_OVERHEAD_BYTES: usize = 400;
+/// The same for each room that an event names.
+const ROOM_OVERHEAD_BYTES: usize = 40;
 
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,6 +110,8 @@ pub struct Follow {
     cursor: Option<FollowCursor>,
     /// The rest of the current page.
     items: VecDeque<(Followed, Source)>,
+    /// `None` if the page is the memory of an application, which may stop reading for any time.
+    memory: Option<PageMemory>,
     /// Set while the stream has read everything. It then supplies the next `cursor`.
     idle: Option<IdleStream>,
     /// When the next progress marker is due.
@@ -169,6 +178,7 @@ impl Io {
             epoch: 0,
             cursor: None,
             items: VecDeque::new(),
+            memory: None,
             mark_at: Instant::now() + limits::FOLLOW_MARK_EVERY,
             _permit: FollowPermit::new(permit),
         })
@@ -185,6 +195,17 @@ impl Follow {
         Ok(self.next_with_source().await?.0)
     }
 
+    /// Makes large pages wait for [`Self::page_pool`]. The caller must drop the stream if its
+    /// consumer stalls while that pool is scarce.
+    pub(crate) fn within_pool(mut self) -> Self {
+        self.memory = Some(PageMemory::new(self.page_pool(), &self.namespace));
+        self
+    }
+
+    pub(crate) fn page_pool(&self) -> &Arc<Pool> {
+        &self.group.history.consensus.peers().memory.stream_pages
+    }
+
     /// Like `next`, with the publisher of an event. The server is the source of all other items.
     pub(crate) async fn next_with_source(&mut self) -> Result<(Followed, Source), OperationError> {
         loop {
@@ -193,6 +214,9 @@ impl Follow {
             }
             // A full page takes more memory than the stream's connection.
             self.items.shrink_to_fit();
+            if let Some(memory) = &mut self.memory {
+                memory.begin_page().await;
+            }
             if let Some(idle) = &mut self.idle {
                 self.cursor = Some(idle.wait(self.mark_at).await);
                 self.idle = None;
@@ -327,19 +351,34 @@ impl Follow {
         }
     }
 
-    /// Loads the events of a page. Returns `None` if they are no longer retained, which is a gap.
+    /// Whether the stream may keep a page that has grown to `bytes`.
+    fn may_hold(&mut self, bytes: usize) -> bool {
+        (self.memory.as_mut()).is_none_or(|memory| memory.grow_to(bytes))
+    }
+
+    /// Loads the events of a page. Returns `None` if the page must be found again, because it does
+    /// not fit into the memory, or because its events are no longer retained.
     async fn read(
-        &self,
+        &mut self,
         items: Vec<FollowItem>,
         is_split: bool,
         cursor: FollowCursor,
     ) -> Result<Option<VecDeque<(Followed, Source)>>, OperationError> {
         let positions: Vec<Position> = items.iter().filter_map(event_position).collect();
         let mut events = Vec::with_capacity(positions.len());
-        while events.len() < positions.len() {
+        let mut page_bytes = items.iter().map(item_bytes).sum();
+        loop {
+            if !self.may_hold(page_bytes) {
+                return Ok(None);
+            } else if events.len() == positions.len() {
+                break;
+            }
             let (history, rest) = (&self.group.history, &positions[events.len()..]);
             match history.page(&self.namespace, rest, Wait::Unlimited).await {
-                Ok(read) => events.extend(read),
+                Ok(read) => {
+                    page_bytes += read.iter().map(event_bytes).sum::<usize>();
+                    events.extend(read);
+                }
                 Err(error) => {
                     let now = self.find(StreamFrom::Cursor(cursor)).await?;
                     if matches!(now.page, FollowPage::Gap(_)) {
@@ -377,6 +416,18 @@ impl Follow {
         }
         Ok(Some(followed))
     }
+}
+
+/// The memory of an item before its event is read.
+fn item_bytes(item: &FollowItem) -> usize {
+    let FollowItem::Record(record) = item else {
+        return ITEM_OVERHEAD_BYTES;
+    };
+    ITEM_OVERHEAD_BYTES + record.data.len() + record.identity.as_deref().map_or(0, str::len)
+}
+
+fn event_bytes(event: &roomcast_state::Event) -> usize {
+    entry_bytes(event) + ROOM_OVERHEAD_BYTES * (event.rooms.len() + event.except.len())
 }
 
 fn event_position(item: &FollowItem) -> Option<Position> {

@@ -6,6 +6,7 @@
 //! - `join_replay`: joins with a starting point.
 //! - `boundary`: offsets that lie between two events.
 //! - `follow`: streams events and lifecycle records.
+//! - `page_memory`: bounds the pages of the API's streams.
 //! - `roster`: statuses, watches and local events for presence.
 //! - `room_token`: joins a room with a room token.
 
@@ -13,6 +14,7 @@ pub(crate) mod boundary;
 pub(super) mod follow;
 pub(super) mod history;
 pub(super) mod join_replay;
+mod page_memory;
 pub(super) mod query;
 pub(super) mod room_token;
 pub(super) mod roster;

@@ -4,6 +4,7 @@
 //! has an `id`, so a resumed stream skips nothing.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::sse::{Event, KeepAlive};
@@ -22,6 +23,7 @@ use super::text::{Raw, encoded, non_empty, optional, raw};
 use crate::api::http::error::HttpError;
 use crate::api::http::parameters::RawQuery;
 use crate::api::messages;
+use crate::api::paced::paced;
 use crate::socketio::Follow;
 
 /// The path of the follow route.
@@ -75,7 +77,13 @@ pub(super) async fn follow(
     let follow = operations
         .follow(request)
         .inspect_err(|refusal| refusal.count())?;
+    let pool = Arc::clone(follow.page_pool());
     let events = Sse::new(stream_events(follow)).keep_alive(KeepAlive::default());
+    // An error breaks the connection, so that no consumer takes a part of an event for the whole.
+    let stalled = Err(axum::Error::new(messages::STALLED_STREAM));
+    let events = events
+        .into_response()
+        .map(|body| paced(body, &pool, stalled));
     Ok((NO_BUFFERING, events))
 }
 
