@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use roomcast_types::limits::{BURST_BYTES, TLS_SEND_ALLOWANCE_BYTES};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use roomcast_types::limits::{BURST_BYTES, ONE_READ_BYTES_MAX, TLS_SEND_ALLOWANCE_BYTES};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
 use crate::memory::{Pool, Reservation};
@@ -75,7 +75,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for BoundedTls<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        // rustls fills a buffer of any size, however short the reads of its socket are.
+        Pin::new(&mut (&mut self.stream).take(ONE_READ_BYTES_MAX)).poll_read(cx, buffer)
     }
 }
 

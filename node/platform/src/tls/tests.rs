@@ -377,3 +377,22 @@ async fn stalled_clients_hold_a_part_of_the_pool_and_then_only_their_allowance()
     }
     assert_eq!(pool.used(), 0);
 }
+
+#[tokio::test]
+async fn a_read_never_fills_a_large_buffer() {
+    use roomcast_types::limits::ONE_READ_BYTES_MAX;
+    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let files = authority.issue().write(directory.path());
+    let port = TlsPort::open("client", "client-tls-cert-file", files, CLIENT_PROTOCOLS).unwrap();
+    let pool = crate::memory::Pool::new(&crate::limiter::table::DELIVERIES, 1 << 20);
+    let (near, far) = tokio::io::duplex(1 << 20);
+    let connector = tokio_rustls::TlsConnector::from(trust(&authority).0);
+    let connecting = connector.connect("localhost".try_into().unwrap(), near);
+    let (client, server) = tokio::join!(connecting, port.accept(far));
+    let (mut client, mut buffer) = (client.unwrap(), vec![7; 200_000]);
+    client.write_all(&buffer).await.unwrap();
+    client.flush().await.unwrap();
+    let mut server = BoundedTls::new(server.unwrap().into(), &pool);
+    let read = server.read(&mut buffer).await.unwrap();
+    assert!((1..=ONE_READ_BYTES_MAX).contains(&(read as u64)), "{read}");
+}

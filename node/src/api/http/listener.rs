@@ -1,9 +1,10 @@
 //! The API port's listener, which limits the number of connections. A few spare connections beyond
 //! the limit serve one request each. Further connections wait in the kernel's backlog.
 //!
-//! The connections count in the pool `connections`. Above a quarter of that pool, they are spare
-//! too. Only the same few spare connections may wait for their response, so a flood of callers
-//! leaves the memory to clients. A response that lasts, such as a stream, has a limit of its own.
+//! The connections count in the pool `connections`. Above a quarter of that pool, or in its last
+//! eighth, they are spare too. Only the same few spare connections may wait for their response, so
+//! a flood of callers leaves the memory to clients. A response that lasts, such as a stream, has a
+//! limit of its own.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,8 +26,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// can hold. An eighth more serve one request each, so callers' pools cannot lock out an operator.
 pub const CONNECTIONS_MAX: usize = 1024;
 
-/// hyper doubles a connection's buffer whenever a read fills it. This keeps the buffer at 32 KiB.
-const READ_BYTES_MAX: u64 = 32 * 1024 - 1;
+/// Below this memory limit, proportionally fewer spare connections may wait for their response.
+/// One that uploads through TLS takes about 100 KiB, and together they get 1/40 of the limit.
+const ALL_SPARE_FROM_BYTES: usize = 512 << 20;
 
 /// The owner of the connections in the pool.
 const OWNER: &str = "API connections";
@@ -39,7 +41,7 @@ pub struct ApiListener {
     permits: Arc<Semaphore>,
     /// The last permits, whose connections are not kept alive.
     spare: usize,
-    /// One permit per spare connection whose response has not begun. It is never closed either.
+    /// Spare connections hold its permits until their response begins. It is never closed either.
     unanswered: Arc<Semaphore>,
     /// A connection whose file descriptor is this number or higher is dropped.
     files_max: RawFd,
@@ -83,12 +85,14 @@ impl ApiListener {
 
     /// Waits for the permits, then accepts the next connection.
     pub(super) async fn accept(&self) -> (Permitted, SocketAddr) {
-        let acquire = async |permits: &Arc<Semaphore>| {
-            let permit = Arc::clone(permits).acquire_owned().await;
+        let acquire = async |permits: &Arc<Semaphore>, count: usize| {
+            let permit = Arc::clone(permits).acquire_many_owned(count as u32).await;
             permit.expect("the semaphore is never closed")
         };
-        let permit = acquire(&self.permits).await;
-        let unanswered = acquire(&self.unanswered).await;
+        let permit = acquire(&self.permits, 1).await;
+        let limit = self.memory.limit().max(limits::MEMORY_LIMIT_MIN as usize);
+        let weight = ALL_SPARE_FROM_BYTES.div_ceil(limit).min(self.spare.max(1));
+        let unanswered = acquire(&self.unanswered, weight).await;
         loop {
             let (stream, remote) = accept(&self.inner).await;
             if stream.as_raw_fd() < self.files_max {
@@ -96,7 +100,8 @@ impl ApiListener {
                 let tls_bytes = usize::from(self.tls.is_some()) * limits::TLS_CONNECTION_BYTES;
                 let memory = pool.charge(OWNER, limits::API_CONNECTION_BYTES + tls_bytes);
                 let is_spare = self.permits.available_permits() < self.spare
-                    || pool.held_by(OWNER) > pool.capacity() / 4;
+                    || pool.held_by(OWNER) > pool.capacity() / 4
+                    || pool.free() < pool.capacity() / 8;
                 if is_spare {
                     metrics::overloads("api_connections").increment(1);
                 }
@@ -151,7 +156,7 @@ impl AsyncRead for Permitted {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut (&mut self.stream).take(READ_BYTES_MAX)).poll_read(cx, buf)
+        Pin::new(&mut (&mut self.stream).take(limits::ONE_READ_BYTES_MAX)).poll_read(cx, buf)
     }
 }
 
@@ -162,6 +167,19 @@ impl AsyncWrite for Permitted {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffers: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, buffers)
+    }
+
+    /// Without vectored writes, hyper copies a response into a buffer that never shrinks.
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -203,10 +221,14 @@ mod tests {
 
     #[tokio::test]
     async fn callers_wait_in_the_backlog_until_a_spare_connection_has_its_response() {
-        let memory = Memory::new(0, true);
+        let memory = Memory::new(256 << 20, true);
+        let _clients = memory
+            .connections
+            .charge("/a", memory.connections.capacity() / 8 * 7);
         let bound = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = bound.local_addr().unwrap();
-        let listener = ApiListener::new(bound, 16).within(&memory);
+        let listener = ApiListener::new(bound, 32).within(&memory);
+        // Of the four permits, each connection needs two with this little memory.
         let mut callers = Vec::new();
         for _ in 0..3 {
             callers.push(TcpStream::connect(address).await.unwrap());

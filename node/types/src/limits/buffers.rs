@@ -17,6 +17,9 @@ pub const SOCKET_BYTES: usize = 2 * 1024;
 pub const SOCKET_RESERVE_DIVISOR: usize = 64;
 /// The task and the buffers of a connection to the API port.
 pub const API_CONNECTION_BYTES: usize = 40 * 1024;
+/// The most that one read of a connection returns. hyper doubles a connection's buffer whenever a
+/// read fills it, so this keeps the buffer at 32 KiB.
+pub const ONE_READ_BYTES_MAX: u64 = 32 * 1024 - 1;
 /// The fixed cost of a running API request.
 pub const API_CALL_BYTES: usize = 8 * 1024;
 /// The cost of a queued frame or event, in addition to its bytes.
