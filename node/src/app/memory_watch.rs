@@ -18,7 +18,7 @@ use crate::auth::tokens::TokenVerifier;
 /// backstop's longest pause, so that each measurement of an idle node includes them.
 const REFRESH_EVERY: Duration = Duration::from_millis(800);
 
-/// Above this fraction of the limit, the allocator returns its free memory at each measurement.
+/// Above this fraction of the limit, the allocator returns its free memory at once.
 /// Below it, reusing that memory saves page faults. The sizing guide keeps a node below it.
 const RELEASE_DIVISOR: u64 = 2;
 
@@ -96,8 +96,9 @@ async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, tokens: Option<Arc
     let mut refresh_due = Instant::now();
     loop {
         resident = process::current_memory_bytes().unwrap_or(resident);
-        if resident > limits.of_process(socket_bytes) / RELEASE_DIVISOR {
-            allocator::release();
+        let is_short = resident > limits.of_process(socket_bytes) / RELEASE_DIVISOR;
+        allocator::report(is_short);
+        if is_short {
             resident = process::current_memory_bytes().unwrap_or(resident);
         }
         if Instant::now() >= refresh_due {
