@@ -61,6 +61,10 @@ const BATCH_TIME_MAX: Duration = Duration::from_millis(1);
 /// The maximum number of items in a batch, not counting the first.
 const BATCH_EXTRA_MAX: usize = 15;
 
+/// How long requests may keep a waiting entry back. After that, entries get as much time as
+/// requests, so that costly unlogged events cannot starve the stored ones.
+const REQUEST_LEAD_MAX: Duration = Duration::from_millis(10);
+
 /// A request to the fan-out task.
 #[derive(Debug)]
 pub(crate) enum FanoutRequest {
@@ -144,11 +148,24 @@ impl<S: SocketHooks> Fanout<S> {
         mut applied: mpsc::Receiver<Applied>,
         mut inbox: mpsc::Receiver<FanoutRequest>,
     ) {
+        // By how much the requests have had more time than the entries, while entries waited.
+        let mut lead = Duration::ZERO;
         loop {
+            if applied.is_empty() {
+                lead = Duration::ZERO;
+            }
             let extra = tokio::select! {
                 biased;
-                Some(first) = inbox.recv() => self.run_batch(first, &mut inbox, Self::handle),
-                Some(first) = applied.recv() => self.run_batch(first, &mut applied, Self::applied),
+                Some(first) = inbox.recv(), if lead < REQUEST_LEAD_MAX => {
+                    let (extra, time) = self.run_batch(first, &mut inbox, Self::handle);
+                    lead += time;
+                    extra
+                }
+                Some(first) = applied.recv() => {
+                    let (extra, time) = self.run_batch(first, &mut applied, Self::applied);
+                    lead = lead.saturating_sub(time);
+                    extra
+                }
                 else => return,
             };
             // Charge the task budget for each extra item, so that writer tasks run during a burst.
@@ -159,15 +176,15 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     /// Processes `first` and a bounded number of queued items as one batch, so that a socket gets
-    /// all their events in one write. Returns the number of extra items.
+    /// all their events in one write. Returns the number of extra items, and the batch's time.
     fn run_batch<T>(
         &mut self,
         first: T,
         later: &mut mpsc::Receiver<T>,
         work: fn(&mut Self, T),
-    ) -> usize {
+    ) -> (usize, Duration) {
         let (began, mut extra) = (Instant::now(), 0);
-        let _write_scope = WriteScope::begin();
+        let write_scope = WriteScope::begin();
         work(self, first);
         while extra < BATCH_EXTRA_MAX
             && began.elapsed() < BATCH_TIME_MAX
@@ -176,7 +193,8 @@ impl<S: SocketHooks> Fanout<S> {
             work(self, next);
             extra += 1;
         }
-        extra
+        drop(write_scope);
+        (extra, began.elapsed())
     }
 
     fn handle(&mut self, request: FanoutRequest) {

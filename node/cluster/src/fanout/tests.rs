@@ -447,3 +447,29 @@ async fn the_fan_out_yields_to_writers_during_a_burst() {
     }
     assert_eq!(written, BURST);
 }
+
+#[tokio::test]
+async fn an_entry_does_not_wait_for_the_end_of_a_flood_of_requests() {
+    // These take many times `REQUEST_LEAD_MAX`, even on a fast machine.
+    const FLOOD: usize = 500_000;
+    let (requests, inbox) = mpsc::channel(FLOOD);
+    for _ in 0..FLOOD {
+        let request = FanoutRequest::Socket(id(1), oneshot::channel().0);
+        requests.try_send(request).unwrap();
+    }
+    let (entries, applied) = mpsc::channel(1);
+    let entry = Applied::Entry {
+        index: 1,
+        effects: Vec::new(),
+        at: Instant::now(),
+        cuts: WindowCuts::default(),
+    };
+    entries.try_send(entry).unwrap();
+    let fanout = fanout();
+    let progress = Arc::clone(&fanout.progress);
+    let running = tokio::spawn(fanout.run(applied, inbox));
+    progress.reached(Position::new(1, 0)).await;
+    assert!(requests.capacity() < FLOOD, "all requests went first");
+    drop((requests, entries));
+    running.await.unwrap();
+}
