@@ -20,21 +20,23 @@ const PERIOD_US: u64 = 20_000;
 pub(crate) struct Cgroups {
     memory: io::Result<Vec<PathBuf>>,
     cpu: io::Result<Vec<PathBuf>>,
-    memory_bytes: u64,
+    memory_bytes: [u64; NODES],
     cpu_percent: u64,
     _changes: Changes,
 }
 
 impl Cgroups {
     /// Without `cpu_percent`, the nodes share the CPU like any other process.
-    pub(crate) fn create(memory_bytes: u64, cpu_percent: Option<u64>) -> Self {
+    pub(crate) fn create(memory_bytes: [u64; NODES], cpu_percent: Option<u64>) -> Self {
         // Find both parents first, because version 2 moves this process.
         let [memory, cpu] = ["memory", "cpu"].map(|name| cgroup::folders(Path::new("/"), name));
         let mut changes = Changes::default();
-        let limit = |folder: PathBuf| limit_memory(&folder, memory_bytes).map(|()| folder);
+        let limit = |(folder, bytes): (PathBuf, u64)| limit_memory(&folder, bytes).map(|()| folder);
+        let limit_all =
+            |folders: Vec<_>| folders.into_iter().zip(memory_bytes).map(limit).collect();
         let memory = changes.add_children(memory.first(), "memory");
         Self {
-            memory: memory.and_then(|folders| folders.into_iter().map(limit).collect()),
+            memory: memory.and_then(limit_all),
             cpu: match cpu_percent {
                 Some(_) => changes.add_children(cpu.first(), "cpu"),
                 None => Err(io::Error::other("none was requested")),
@@ -52,23 +54,22 @@ impl Cgroups {
     }
 
     /// Whether a node exceeds a cap that the kernel does not enforce.
-    pub(crate) fn must_kill(&self, resident_bytes: u64) -> bool {
-        self.memory.is_err() && resident_bytes > self.memory_bytes
+    pub(crate) fn must_kill(&self, index: usize, resident_bytes: u64) -> bool {
+        self.memory.is_err() && resident_bytes > self.memory_bytes[index]
     }
 
     /// Why the kernel does not enforce the memory cap.
     pub(crate) fn memory_remark(&self) -> Option<String> {
-        let (error, mib) = (self.memory.as_ref().err()?, self.memory_bytes >> 20);
-        Some(format!(
-            "No memory cgroup: {error}. A node is killed above {mib} MiB of resident memory."
-        ))
+        let error = self.memory.as_ref().err()?;
+        let rule = "A node is killed when its resident memory exceeds its limit.";
+        Some(format!("No memory cgroup: {error}. {rule}"))
     }
 
     /// Reports the limits that the kernel enforces, and why another one is missing.
     pub(super) fn add_limits_to(&self, report: &mut Report) {
         let (mut limits, mut remarks) = (Vec::new(), Vec::new());
         match self.memory_remark() {
-            None => limits.push(("MiB", (self.memory_bytes >> 20) as f64)),
+            None => limits.push(("MiB", (self.memory_bytes[0] >> 20) as f64)),
             Some(remark) => remarks.push(remark),
         }
         match &self.cpu {

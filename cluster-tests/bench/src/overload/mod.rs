@@ -27,7 +27,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use roomcast_cluster_tests::reference::{Additions, Reference};
+use roomcast_cluster_tests::reference::{Additions, NODES, Reference};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -82,7 +82,7 @@ pub(crate) async fn run(report: &mut Report) -> io::Result<()> {
     let options = Options::read()?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let cgroups = Cgroups::create(options.memory_bytes, Some(options.cpu_percent));
+    let cgroups = Cgroups::create([options.memory_bytes; NODES], Some(options.cpu_percent));
     cgroups.add_limits_to(report);
     let reference = Reference::create(&Additions::default())?;
     let users = Users::new(&reference, "loaded", SESSIONS);

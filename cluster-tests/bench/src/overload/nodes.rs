@@ -117,7 +117,7 @@ impl<'a> Nodes<'a> {
         match node.wait_exit(Duration::ZERO).await? {
             Some(status) if status.signal() == Some(SIGKILL) => {}
             Some(status) => eprintln!("node {} ended with {status}:\n{}", index + 1, node.tail()),
-            None if self.cgroups.must_kill(resident) => node.kill9()?,
+            None if self.cgroups.must_kill(index, resident) => node.kill9()?,
             None => return Ok(()),
         }
         self.damage.kills += 1;

@@ -119,6 +119,12 @@ fn connections_fit(plan: &Plan) -> bool {
     2 * each * sizes[D::Connections] / nodes <= (plan.memory_mib << 20) * percent / 100
 }
 
+/// Whether many customers exceed the nodes' capacity together. No node can then keep a place for a
+/// bystander.
+pub(super) fn is_crowded(plan: &Plan) -> bool {
+    plan.sizes.connected_customers() > FEW_CUSTOMERS && !connections_fit(plan)
+}
+
 /// Whether the manual promises a further user of a loaded customer a connection and a session.
 /// It does not after the customer's own connections or sessions have used their share.
 pub(super) fn has_room_for_neighbour(plan: &Plan) -> bool {
@@ -152,9 +158,8 @@ fn excess(plan: &Plan) -> Option<Vec<D>> {
             watches * sizes.recipients() * member > BYTES_MAX / 8,
             &[D::WatchedRooms, D::RoomSize],
         ),
-        // No node can keep a place for a bystander if many customers exceed its capacity together.
         (
-            sizes.connected_customers() > FEW_CUSTOMERS && !connections_fit(plan),
+            is_crowded(plan),
             &[D::Customers, D::AuthBytes, D::ClaimBytes],
         ),
     ];

@@ -5,6 +5,7 @@
 //! - `SEED` (random) is the first of `SEEDS` (1) seeds. Seed 0 performs every operation.
 //! - `KEEP_GOING=1` continues after a failure.
 //! - `SHOW=1` prints the plans without running them.
+//! - `TRACE=1` prints what the nodes report about their memory, to help explain a failure.
 //! - `VERBOSE=1` adds each plan, the costs of its phases and the outcomes of its operations.
 //!
 //! Modules:
@@ -117,7 +118,7 @@ async fn examine(seed: u64, summary: &mut Summary) -> io::Result<()> {
     println!(
         "seed {seed} {verdict} in {:.0?}: {}",
         start.elapsed(),
-        figures(&plan, &run)
+        figures(&run)
     );
     for finding in &unconfirmed {
         println!("  not confirmed by a second run: {finding}");
@@ -161,11 +162,11 @@ async fn examine(seed: u64, summary: &mut Summary) -> io::Result<()> {
 }
 
 /// How near a run came to breaking the checks.
-fn figures(plan: &Plan, run: &Run) -> String {
+fn figures(run: &Run) -> String {
     let mut parts = vec![format!(
         "peak {} of {} MiB",
-        run.peak_bytes >> 20,
-        plan.memory_mib
+        run.peak.bytes >> 20,
+        run.peak.limit >> 20
     )];
     parts.extend((run.unaccounted_bytes).map(|bytes| format!("{} MiB unaccounted", bytes >> 20)));
     parts.push(format!(

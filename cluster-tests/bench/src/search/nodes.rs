@@ -18,6 +18,7 @@ use super::clock::Clock;
 use super::plan::{Entry, Plan};
 use super::site::{Check, Site};
 use crate::lean::Http;
+use crate::options::is_on;
 use crate::overload::cgroups::Cgroups;
 
 /// The gauge of the resident memory that no pool and no state accounts for.
@@ -29,11 +30,25 @@ const SCRAPE_EVERY: Duration = Duration::from_millis(250);
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const SIGKILL: i32 = 9;
 
+/// The resident memory that has come nearest to its node's limit.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Peak {
+    pub(super) bytes: u64,
+    pub(super) limit: u64,
+}
+
+impl Peak {
+    fn note(&mut self, bytes: u64, limit: u64) {
+        if bytes * self.limit >= self.bytes * limit {
+            *self = Self { bytes, limit };
+        }
+    }
+}
+
 pub(super) struct Nodes {
     pub(super) site: Arc<Site>,
-    /// The largest resident memory of a node so far.
-    pub(super) peak_bytes: u64,
-    /// The same for each running process.
+    pub(super) peak: Peak,
+    /// The largest resident memory of each running process.
     peaks: [u64; NODES],
     _haproxy: Option<LoadBalancer>,
     cluster: Cluster,
@@ -47,13 +62,14 @@ impl Nodes {
             policy: "\"team:{teams}\" = \"joined\"".to_owned(),
             ..Additions::default()
         })?;
-        let memory_bytes = plan.memory_mib << 20;
-        let mut spec = (reference.spec())
-            .flag("--memory-limit", &memory_bytes.to_string())
-            .env("TOKIO_WORKER_THREADS", &plan.threads.to_string());
+        let memory_bytes = std::array::from_fn(|index| plan.memory_bytes(index));
+        let mut spec = (reference.spec()).env("TOKIO_WORKER_THREADS", &plan.threads.to_string());
         spec.is_bound = true;
         if let Some(count) = plan.retention_count {
             spec = spec.flag("--retention-count", &count.to_string());
+        }
+        for (index, bytes) in memory_bytes.iter().enumerate() {
+            spec = spec.node_flag(index, "--memory-limit", &bytes.to_string());
         }
         let cgroups = Cgroups::create(memory_bytes, None);
         let mut cluster = Cluster::prepare(&spec)?;
@@ -85,7 +101,7 @@ impl Nodes {
         };
         Ok(Self {
             site: Arc::new(site),
-            peak_bytes: 0,
+            peak: Peak::default(),
             peaks: [0; NODES],
             _haproxy: haproxy,
             cluster,
@@ -111,16 +127,17 @@ impl Nodes {
 
     /// Checks the memory of each node. An exit breaks `check`, unless memory was its cause.
     async fn are_alive(&mut self, check: Check) -> io::Result<bool> {
-        let (site, limit) = (&self.site, self.site.memory_bytes >> 20);
+        let site = &self.site;
         for (index, node) in self.cluster.nodes.iter_mut().enumerate() {
-            let name = name_of(index);
+            let (name, limit) = (name_of(index), site.memory_bytes[index]);
             let peak = self.peaks[index].max(node.pid().map_or(0, peak_resident_bytes));
-            (self.peaks[index], self.peak_bytes) = (peak, self.peak_bytes.max(peak));
-            let usage = format!("{} of {limit} MiB", peak >> 20);
-            if peak > site.memory_bytes {
+            self.peaks[index] = peak;
+            self.peak.note(peak, limit);
+            let usage = format!("{} of {} MiB", peak >> 20, limit >> 20);
+            if peak > limit {
                 site.report(Check::Memory, false, &format!("{name} reached {usage}"));
             }
-            if self.cgroups.must_kill(peak) {
+            if self.cgroups.must_kill(index, peak) {
                 node.kill9()?;
                 return Ok(false);
             }
@@ -215,6 +232,22 @@ async fn wait_ready(cluster: &Cluster, clock: &Clock) -> io::Result<()> {
     Ok(())
 }
 
+/// Lists the parts of a node's memory in MiB.
+fn memory_gauges(metrics: &str) -> String {
+    let part = |line: &str| {
+        let (gauge, value) = line.split_once(' ')?;
+        let name = match gauge.strip_prefix("roomcast_resource_bytes") {
+            Some(labels) => labels.split('"').nth(1)?,
+            None => (gauge.strip_prefix("roomcast_memory_")?).strip_suffix("_bytes")?,
+        };
+        let mib = value.parse::<f64>().ok()? / f64::from(1 << 20);
+        (mib >= 0.1).then(|| format!("{name} {mib:.1}"))
+    };
+    let mut parts = Vec::from_iter(metrics.lines().filter_map(part));
+    parts.sort_unstable();
+    parts.join(", ")
+}
+
 /// Reads the gauge of each node in turn, and keeps its largest value. Never returns.
 pub(super) async fn watch_unaccounted(site: &Site, largest: &mut Option<u64>) {
     let mut connections = [const { None }; NODES];
@@ -232,13 +265,17 @@ pub(super) async fn watch_unaccounted(site: &Site, largest: &mut Option<u64>) {
         let Ok(Ok(metrics)) = timeout(8 * SCRAPE_EVERY, scrape).await else {
             continue;
         };
+        if is_on("TRACE") {
+            let (name, activity) = (name_of(index), site.activity.lock());
+            println!("  {activity}, {name} has {}", memory_gauges(&metrics));
+        }
         let Some(line) = metrics.lines().find(|line| line.starts_with(UNACCOUNTED)) else {
             continue;
         };
         let bytes = metric(line, UNACCOUNTED, &[]) as u64;
         *largest = Some(bytes).max(*largest);
-        if bytes > site.memory_bytes / 3 {
-            let (name, mib, limit) = (name_of(index), bytes >> 20, site.memory_bytes >> 20);
+        if bytes > site.memory_bytes[index] / 3 {
+            let (name, mib, limit) = (name_of(index), bytes >> 20, site.memory_bytes[index] >> 20);
             let text = format!("{name} has {mib} of {limit} MiB that no pool accounts for");
             site.report(Check::Unaccounted, false, &text);
         }

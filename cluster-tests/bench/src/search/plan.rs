@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use roomcast_cluster_tests::reference::GATEWAY;
 
 use super::budget;
 use super::operations::{self, Operation, clients};
@@ -38,6 +39,9 @@ const POPULATION: [D; 13] = [
 
 /// The most events that a plan publishes only so that other steps can read them.
 const ADDED_EVENTS_MAX: u64 = 2_000;
+
+/// Large members have this multiple of a gateway's memory. The sizing guide's examples reach ten.
+const LARGE_MEMBER_FACTOR: u64 = 8;
 
 /// Where the load enters the cluster.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -104,7 +108,10 @@ pub(super) struct Habits {
 
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
+    /// The memory limit of the gateway, and of members that are not large.
     pub(super) memory_mib: u64,
+    /// If true, the state's limit does not protect the gateway.
+    pub(super) has_large_members: bool,
     pub(super) threads: u64,
     pub(super) entry: Entry,
     /// Replaces the reference deployment's `retention_count`.
@@ -213,6 +220,7 @@ impl Plan {
         ];
         let mut plan = Self {
             memory_mib: pick(rng, &[128, 128, 128, 192, 256, 256, 512]),
+            has_large_members: false,
             threads: pick(rng, &[1, 2, 2, 4, 16]),
             entry: pick(rng, &entries),
             retention_count: rng.random_bool(0.25).then(|| log_uniform(rng, 10, 10_000)),
@@ -244,6 +252,11 @@ impl Plan {
             plan.scaled = scalable
                 .into_iter()
                 .find(|dimension| *dimension != D::Concurrency);
+            // Events would not fill a large state in time.
+            let fills =
+                |step: &Step| step.times == Times::UntilFull && !step.operation.grows_sessions;
+            plan.has_large_members =
+                plan.entry == Entry::Gateway && !plan.steps().any(fills) && rng.random();
         }
         plan.set_up = vec![
             each(&clients::CONNECT, D::Connections),
@@ -365,6 +378,12 @@ impl Plan {
         }
     }
 
+    /// The memory limit of a node.
+    pub(super) fn memory_bytes(&self, index: usize) -> u64 {
+        let is_large = self.has_large_members && index != GATEWAY;
+        (self.memory_mib << 20) * if is_large { LARGE_MEMBER_FACTOR } else { 1 }
+    }
+
     pub(super) fn steps(&self) -> impl Iterator<Item = &Step> {
         self.phases.iter().flatten()
     }
@@ -374,6 +393,10 @@ impl Plan {
     pub(super) fn tenth(&self) -> Option<Self> {
         let (scaled, mut plan) = (self.scaled?, self.clone());
         plan.sizes[scaled] /= 10;
+        if budget::is_crowded(&plan) {
+            // Smaller rooms would spread the same connections over more customers.
+            plan.sizes[D::Customers] = self.sizes.connected_customers();
+        }
         let is_bounded = |phase: &&Vec<Step>| phase[0].times != Times::UntilFull;
         plan.phases = self.phases.iter().take_while(is_bounded).cloned().collect();
         for step in plan.phases.iter_mut().flatten() {
@@ -463,6 +486,9 @@ impl fmt::Display for Plan {
             f,
             "  nodes:   {memory} MiB, {threads} threads, load at {entry:?}"
         )?;
+        if self.has_large_members {
+            write!(f, ", members with {} MiB", self.memory_bytes(0) >> 20)?;
+        }
         if let Some(count) = self.retention_count {
             write!(f, ", retention_count {count}")?;
         }

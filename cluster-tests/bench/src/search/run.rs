@@ -10,7 +10,7 @@ use super::budget::has_room_for_neighbour;
 use super::bystanders::Bystander;
 use super::cost;
 use super::driver::{Load, Measured};
-use super::nodes::{Nodes, watch_unaccounted};
+use super::nodes::{Nodes, Peak, watch_unaccounted};
 use super::plan::Plan;
 use super::site::Finding;
 
@@ -20,7 +20,7 @@ pub(super) struct Run {
     pub(super) measured: Measured,
     /// The phases of the plan at a tenth of its size.
     pub(super) tenth: Option<Measured>,
-    pub(super) peak_bytes: u64,
+    pub(super) peak: Peak,
     /// The largest value of the gauge, if the nodes have it.
     pub(super) unaccounted_bytes: Option<u64>,
     /// The longest wait of a bystander, relative to its limit.
@@ -93,7 +93,7 @@ impl Run {
             .map(|user| user.worst.get());
         Ok(Self {
             findings: std::mem::take(&mut *site.findings.lock()),
-            peak_bytes: nodes.peak_bytes,
+            peak: nodes.peak,
             worst_wait: waits.fold(0.0, f64::max),
             disturbance: site.clock.disturbance(),
             cap_remark: nodes.cgroups.memory_remark(),

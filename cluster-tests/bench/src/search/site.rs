@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_cluster_tests::procfs::cpu_times;
-use roomcast_cluster_tests::reference::Reference;
+use roomcast_cluster_tests::reference::{NODES, Reference};
 
 use super::clock::Clock;
 use super::ledger::Ledger;
@@ -55,7 +55,8 @@ pub(super) struct Site {
     pub(super) clients: Vec<SocketAddr>,
     pub(super) apis: Vec<SocketAddr>,
     pub(super) haproxy: Option<SocketAddr>,
-    pub(super) memory_bytes: u64,
+    /// The memory limits, by the index of the node.
+    pub(super) memory_bytes: [u64; NODES],
     pub(super) clock: Arc<Clock>,
     pub(super) ledger: Ledger,
     /// The additions to the state that the cluster has not rejected.
@@ -77,7 +78,7 @@ impl Site {
 
     /// Whether the load has added enough for a full state.
     pub(super) fn may_be_full(&self) -> bool {
-        self.additions.load(Relaxed) * ADDITION_BYTES >= self.memory_bytes * FULL_PERCENT / 100
+        self.additions.load(Relaxed) * ADDITION_BYTES >= self.memory_bytes[0] * FULL_PERCENT / 100
     }
 
     /// Keeps the first finding of each check, because later ones tend to be its consequences.
