@@ -41,7 +41,7 @@ use roomcast_platform::metrics;
 use roomcast_proto::command::{Op, op::Kind};
 use roomcast_proto::peer::LoggedEvent;
 use roomcast_raft::Consensus;
-use roomcast_state::Event;
+use roomcast_state::{Event, GroupState};
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits::{PAGE_BYTES_MAX, READ_WAIT_DEADLINE};
 use tokio::sync::OnceCell;
@@ -98,21 +98,23 @@ struct Read {
 impl Read {
     /// Cuts the read to one page, and returns its size. A thin gateway does not know the sizes.
     fn cut(&mut self, replica: &Replica) -> Option<usize> {
-        replica.with_state(|state| {
-            let (state, mut bytes, mut count) = (state.whole()?, 0, 0);
-            for position in &self.positions {
-                // The log can still have an event that the state has just dropped. Its size is
-                // unknown, so it gets a page of its own.
-                let size = state.logged_bytes(&self.namespace, *position);
-                let size = size.map_or(PAGE_BYTES_MAX, |size| size as usize);
-                if count > 0 && bytes + size > PAGE_BYTES_MAX {
-                    break;
-                }
-                (bytes, count) = (bytes + size, count + 1);
+        replica.with_state(|state| Some(self.cut_to_page(state.whole()?)))
+    }
+
+    fn cut_to_page(&mut self, state: &GroupState) -> usize {
+        let (mut bytes, mut count) = (0, 0);
+        for position in &self.positions {
+            // The log can still have an event that the state has just dropped. Its size is
+            // unknown, so it gets a page of its own.
+            let size = state.decoded_bytes(&self.namespace, *position);
+            let size = size.map_or(PAGE_BYTES_MAX, |size| size as usize);
+            if count > 0 && bytes + size > PAGE_BYTES_MAX {
+                break;
             }
-            self.positions.truncate(count);
-            Some(bytes)
-        })
+            (bytes, count) = (bytes + size, count + 1);
+        }
+        self.positions.truncate(count);
+        bytes
     }
 
     /// The memory that the read needs for a page of this size.

@@ -7,7 +7,7 @@ use roomcast_proto::command::{
     Batch, Command, Founding, Join, Op, Publish, Register, command::Body,
 };
 use roomcast_proto::kept::trim;
-use roomcast_state::{COMMAND_VERSION, GroupState, Payload};
+use roomcast_state::{COMMAND_VERSION, Payload};
 
 use super::*;
 
@@ -136,6 +136,30 @@ fn an_archive_of_a_mixed_batch_contains_exactly_the_retained_events() {
     }
     assert!(archived_bytes * 100 < whole_bytes * 3, "{archived_bytes}");
     assert!(archived_bytes > 60 * 100);
+}
+
+#[test]
+fn a_page_counts_the_memory_of_its_room_names() {
+    let names = Vec::from_iter((0..300).map(|room| room.to_string()));
+    for (rooms, except) in [(names.clone(), Vec::new()), (Vec::new(), names)] {
+        let mut group = Group::new();
+        let publish = Publish {
+            rooms,
+            except,
+            ..publish("/chat", 10)
+        };
+        group.batch((0..100).map(|_| Kind::Publish(publish.clone())));
+        let mut read = Read {
+            positions: (0..100).map(|op| Position::new(3, op)).collect(),
+            namespace: "/chat".into(),
+            epoch: 0,
+            wait: Wait::Limited,
+        };
+        read.cut_to_page(&group.state);
+        // A decoded name takes at least its pointer, its length and two reference counts.
+        let decoded = read.positions.len() * 300 * 4 * size_of::<usize>();
+        assert!((PAGE_BYTES_MAX / 2..=PAGE_BYTES_MAX).contains(&decoded));
+    }
 }
 
 /// Otherwise an archive that holds only needed events would be rewritten repeatedly.

@@ -49,12 +49,13 @@ impl GroupState {
         payloads
     }
 
-    /// Returns the approximate size of a retained event in the log.
+    /// Returns the approximate memory of a retained event after it was read from the log. A short
+    /// room name then takes ten times its size in the log.
     #[doc(hidden)]
     #[must_use]
-    pub fn logged_bytes(&self, namespace: &str, position: Position) -> Option<u64> {
+    pub fn decoded_bytes(&self, namespace: &str, position: Position) -> Option<u64> {
         let event = self.namespaces.get(namespace)?.events.get(position)?;
-        Some(event.logged_bytes(namespace))
+        Some(u64::from(event.bytes) + namespace.len() as u64)
     }
 
     /// Returns the entries that hold a replayable payload, in ascending order.
