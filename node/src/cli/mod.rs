@@ -48,6 +48,7 @@ mod pre_stop;
 mod recover;
 mod remove_node;
 mod restore;
+mod runtime;
 mod serve;
 mod settings;
 mod snapshot;
@@ -63,10 +64,9 @@ use std::process::ExitCode;
 use clap::{FromArgMatches, Subcommand};
 pub use compat::serve_config;
 use roomcast_platform::logging::{LogError, flush_log, with_causes};
-use roomcast_platform::memory::allocator;
 use roomcast_platform::printable;
+use runtime::{block_on, run_service};
 pub use settings::sources;
-use tokio::runtime::{Builder, Runtime};
 
 #[doc(hidden)]
 pub use self::{
@@ -127,7 +127,7 @@ impl Command {
             Self::Snapshot(args) => print(&block_on(snapshot::run(&args))?)?,
             Self::PreStop(args) => print(&block_on(pre_stop::run(&args))?)?,
             Self::Check(args) => print(&block_on(check::run(&args))?)?,
-            Self::Client(args) => return run_service(client::run(&args)),
+            Self::Client(args) => return run_service(None, client::run(&args)),
             Self::Backup(args) => {
                 if let Some(report) = block_on(backup::run(&args))? {
                     print(&report)?;
@@ -175,24 +175,6 @@ pub fn main() -> ExitCode {
             false => ExitCode::FAILURE,
         }
     })
-}
-
-fn block_on<T, E: Into<Failure>>(work: impl Future<Output = Result<T, E>>) -> Result<T, Failure> {
-    Runtime::new()?.block_on(work).map_err(Into::into)
-}
-
-/// Runs a service until it stops. Tasks that are still running then are abandoned, which is safe
-/// because every acknowledged write is on disk.
-fn run_service<T, E: Into<Failure>>(
-    work: impl Future<Output = Result<T, E>>,
-) -> Result<T, Failure> {
-    let runtime = Builder::new_multi_thread()
-        .enable_all()
-        .on_thread_park(allocator::release_if_due)
-        .build()?;
-    let outcome = runtime.block_on(work);
-    runtime.shutdown_background();
-    outcome.map_err(Into::into)
 }
 
 /// Prints a result. Control characters are escaped, because clients choose many of the names.

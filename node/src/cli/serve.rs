@@ -47,8 +47,10 @@ pub(super) fn run(args: Args) -> Result<(), Failure> {
     start_log()?;
     process::end_with_parent()?;
     let load = move || NodeConfig::check(args.settings.sources());
+    let memory_limit = config.memory_limit;
     let server = Server::from_config(config).alone_in_process();
-    run_service(server.on_sighup(load).run()).inspect_err(|_| warn_about_unknown_variables())
+    run_service(memory_limit, server.on_sighup(load).run())
+        .inspect_err(|_| warn_about_unknown_variables())
 }
 
 /// Adds advice for a new user if the only errors are that all required settings are missing.

@@ -78,5 +78,5 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     // This is for the load balancer. Each node raises its own limit.
     let open_files_max = process::raise_open_files();
     tracing::debug!(open_files_max, "raised the open-file limit");
-    run_service(run_cluster(config))
+    run_service(None, run_cluster(config))
 }
