@@ -284,6 +284,15 @@ async fn a_small_gateway_stops_large_sessions_and_still_admits_new_clients() {
     assert!(sessions.len() > 50, "{}", sessions.len());
     open(&cluster, BUSY, "ann").await.join("r").await.unwrap();
 
+    let file = cluster.folder().join("backup");
+    let back_up = async |node: usize| {
+        let api = cluster.addrs[node].api.to_string();
+        roomcast(&["backup", "--api", &api, "--to", file.to_str().unwrap()]).await
+    };
+    let error = back_up(BUSY).await.unwrap_err().to_string();
+    assert!(error.contains("back up through a member"), "{error}");
+    back_up(MEMBER).await.unwrap();
+
     for name in &names {
         let left = sessions[0].ask("leave", &[json!(name)]).await.unwrap();
         assert_eq!(left["ok"], true, "{left}");

@@ -9,10 +9,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use roomcast_platform::edge;
+use roomcast_platform::memory::Reservation;
 use roomcast_proto::command::{Acknowledge, op::Kind};
-use roomcast_state::GroupState;
-use roomcast_state::queries::WholeState;
+use roomcast_state::queries::{NamespaceUsage, WholeState};
+use roomcast_state::{Feature, GroupState};
 use roomcast_types::limits;
+use roomcast_types::units::show_mebibytes;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -24,6 +26,9 @@ use crate::propose::result::OperationError;
 /// The pause before a barrier that failed is submitted again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
+/// The encoded copy of a state takes about this fraction of the decoded one.
+const ENCODED_DIVISOR: u64 = 4;
+
 /// The pinned states, shared with the task that reclaims log files.
 pub(crate) type PinnedStates = Arc<Mutex<Option<Vec<GroupState>>>>;
 
@@ -33,6 +38,24 @@ pub struct PinnedEvents {
     /// Indexed by group id.
     pub views: Vec<GroupState>,
     pinned: PinnedStates,
+    /// The memory of the states that a thin gateway has fetched.
+    memory: Option<Reservation>,
+}
+
+impl PinnedEvents {
+    /// Takes the only pin, which has no states yet.
+    fn claim(states: &PinnedStates) -> Result<Self, String> {
+        let mut pinned = states.lock();
+        if pinned.is_some() {
+            return Err("a backup of this node is already in progress".to_owned());
+        }
+        *pinned = Some(Vec::new());
+        Ok(Self {
+            views: Vec::new(),
+            pinned: Arc::clone(states),
+            memory: None,
+        })
+    }
 }
 
 impl Drop for PinnedEvents {
@@ -46,34 +69,50 @@ pub(crate) async fn pin(
     local: &LocalGroups,
     states: &PinnedStates,
 ) -> Result<PinnedEvents, String> {
-    let in_progress = || Err("a backup of this node is already in progress".to_owned());
-    // This check spares a thin gateway the transfer of the state. The one under the lock decides.
-    if states.lock().is_some() {
-        return in_progress();
-    }
+    let mut held = PinnedEvents::claim(states)?;
     catch_up(local).await?;
-    let mut views = Vec::new();
+    held.memory = reserve_states(local).await?;
     for group in &local.groups {
-        views.push(match group.replica.whole_view() {
+        held.views.push(match group.replica.whole_view() {
             Some(view) => view,
             None => fetch_state(group).await?,
         });
     }
     let mut pinned = states.lock();
-    if pinned.is_some() {
-        return in_progress();
-    }
     // Take the views again under the lock, so that any later reclaim sees them.
-    for (view, group) in views.iter_mut().zip(&local.groups) {
+    for (view, group) in held.views.iter_mut().zip(&local.groups) {
         if let Some(replica) = group.replica.whole() {
             *view = replica.view();
         }
     }
-    *pinned = Some(views.clone());
-    Ok(PinnedEvents {
-        views,
-        pinned: Arc::clone(states),
-    })
+    *pinned = Some(held.views.clone());
+    Ok(held)
+}
+
+/// Reserves the memory for the states that a thin gateway must fetch. The state's limit does not
+/// protect the gateway, because the members can have more memory.
+async fn reserve_states(local: &LocalGroups) -> Result<Option<Reservation>, String> {
+    let mut state_bytes = 0;
+    for group in &local.groups {
+        // Members below this level cannot report their memory.
+        if group.replica.whole().is_none() && group.features().has(Feature::Fences) {
+            let usage = group.query(NamespaceUsage).await;
+            let (_, usage) = usage.map_err(|error| error.to_string())?;
+            state_bytes += usage.iter().map(|(_, bytes, _)| bytes).sum::<u64>();
+        }
+    }
+    if state_bytes == 0 {
+        return Ok(None);
+    }
+    let needed = state_bytes + state_bytes / ENCODED_DIVISOR;
+    let pool = &local.consensus.peers().memory.connections;
+    if !limits::is_within_share(needed, (pool.free() as u64).saturating_sub(needed)) {
+        let needed = show_mebibytes(needed);
+        return Err(format!(
+            "this gateway lacks {needed} of memory for the state: back up through a member"
+        ));
+    }
+    Ok(Some(pool.charge("backup", needed as usize)))
 }
 
 /// Fetches a group's whole state for a thin gateway, which holds it only during the backup.
