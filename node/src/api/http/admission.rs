@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::json::batch;
+use super::listener::SpareRequest;
 use super::scopes::Rule;
 use crate::api::caller::Caller;
 use crate::config::Scope;
@@ -130,8 +131,11 @@ async fn run<F: Future<Output = Response>>(
     handler: impl FnOnce(Request) -> F,
 ) -> Result<Response, Refusal> {
     let mut memory = admit(pool, &request)?;
+    let is_spare = request.extensions().get::<SpareRequest>().is_some();
     match request.body().size_hint().exact().map(usize::try_from) {
-        Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) => memory.resize(cost(bytes)),
+        Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) if !is_spare => {
+            memory.resize(cost(bytes));
+        }
         _ => Box::pin(receive(pool, &mut memory, &mut request, rejects)).await?,
     }
     let owner = token_owner(&request);
@@ -157,8 +161,14 @@ async fn receive(
 ) -> Result<(), Refusal> {
     let mut body = std::mem::take(request.body_mut());
     let (length, mut received) = (body.size_hint().exact(), Vec::new());
-    while received.len() <= limits::UPLOAD_ALLOWANCE_BYTES && read(&mut body, &mut received).await?
-    {
+    let spare = request.extensions().get::<SpareRequest>().cloned();
+    let blocks_callers = || spare.as_ref().is_some_and(SpareRequest::blocks_callers);
+    let pace = Pace::starting_at(0);
+    while received.len() <= limits::UPLOAD_ALLOWANCE_BYTES {
+        let step = pace.step_unless(blocks_callers, read(&mut body, &mut received));
+        if !step.await.ok_or_else(overloaded)?? {
+            break;
+        }
     }
     if received.len() > limits::UPLOAD_ALLOWANCE_BYTES {
         let length = match (is_grpc(request), &received[..]) {
@@ -191,8 +201,9 @@ async fn receive(
                     .try_reserve(owner.unwrap_or(LARGE_REQUESTS), cost(expected))
                     .ok_or_else(overloaded)?;
             }
-            let step = pace.step(pool, read(&mut body, &mut received)).await;
-            if !step.ok_or_else(overloaded)?? {
+            let is_in_the_way = || pool.is_scarce() || blocks_callers();
+            let step = pace.step_unless(is_in_the_way, read(&mut body, &mut received));
+            if !step.await.ok_or_else(overloaded)?? {
                 break;
             }
             pace.advance_to(received.len());
@@ -326,6 +337,23 @@ mod tests {
         assert_eq!(pool.used(), cost(LARGE + GRPC_PREFIX_BYTES));
         assert_eq!(echo(pool, post(LARGE)).await, Ok(LARGE));
         assert_eq!(stalled.await.unwrap(), Err(Code::Overloaded));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_upload_of_a_spare_connection_gives_way_to_further_callers() {
+        for sent in [10, LARGE] {
+            let unanswered = Arc::new(tokio::sync::Semaphore::new(2));
+            let own = Arc::clone(&unanswered).try_acquire_owned().unwrap();
+            let body = stream::iter([Ok::<_, Infallible>(vec![0; sent])]).chain(stream::pending());
+            let request = Request::builder().extension(SpareRequest::of(&own));
+            let request = request.body(Body::from_stream(body)).unwrap();
+            let stalled = tokio::spawn(echo(Pool::new(&table::REQUESTS, 100 * LARGE), request));
+            sleep(10 * limits::STALL_DEADLINE).await;
+            assert!(!stalled.is_finished());
+            let _last = unanswered.try_acquire().unwrap();
+            let outcome = timeout(limits::STALL_DEADLINE, stalled).await;
+            assert_eq!(outcome.unwrap().unwrap(), Err(Code::Overloaded));
+        }
     }
 
     #[tokio::test(start_paused = true)]

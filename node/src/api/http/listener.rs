@@ -4,7 +4,7 @@
 //! The connections count in the pool `connections`. Above a quarter of that pool, or in its last
 //! eighth, they are spare too. Only the same few spare connections may wait for their response, so
 //! a flood of callers leaves the memory to clients. A response that lasts, such as a stream, has a
-//! limit of its own.
+//! limit of its own. A spare connection's upload ends if it stalls while further callers wait.
 
 use std::io;
 use std::net::SocketAddr;
@@ -137,6 +137,27 @@ impl axum::serve::Listener for ApiListener {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.inner.local_addr()
+    }
+}
+
+/// Marks the requests of a spare connection.
+#[derive(Debug, Clone)]
+pub(super) struct SpareRequest {
+    unanswered: Arc<Semaphore>,
+    weight: usize,
+}
+
+impl SpareRequest {
+    pub(super) fn of(permit: &OwnedSemaphorePermit) -> Self {
+        Self {
+            unanswered: Arc::clone(permit.semaphore()),
+            weight: permit.num_permits(),
+        }
+    }
+
+    /// Whether further callers must wait until a spare connection has its response.
+    pub(super) fn blocks_callers(&self) -> bool {
+        self.unanswered.available_permits() < self.weight
     }
 }
 

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tower::{Layer, ServiceExt};
 
-use super::listener::ApiListener;
+use super::listener::{ApiListener, SpareRequest};
 
 /// A spare connection accepts requests for this long, if it uses HTTP/2 or has sent nothing.
 const SPARE_TIME: Duration = Duration::from_secs(2);
@@ -75,11 +75,12 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let (builder, stream) = (builder(spare.is_none()), TokioIo::new(stream));
-    if spare.is_none() {
+    let Some(spare) = spare else {
         let connection = builder.serve_connection(stream, TowerToHyperService::new(router));
         return watcher.watch(connection.into_owned()).await;
-    }
-    let spare = Arc::new(Mutex::new(spare));
+    };
+    let router = Extension(SpareRequest::of(&spare)).layer(router);
+    let spare = Arc::new(Mutex::new(Some(spare)));
     let router = ServiceExt::<Request<Incoming>>::map_response(router, move |response| {
         spare.lock().take();
         response
