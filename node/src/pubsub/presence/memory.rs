@@ -45,9 +45,10 @@ impl RoomMemory {
         let namespace = self.held[0].owner();
         let growth = bytes.saturating_sub(self.held[0].amount());
         let headroom = self.presence.held_by(namespace) / GROWTH_DIVISOR;
-        let fits = |pool: &Arc<Pool>, bytes| pool.try_reserve(namespace, bytes).is_some();
-        let is_admitted =
-            fits(&self.presence, growth + headroom) && fits(&self.connections, growth);
+        let (pool, free) = (&self.connections, self.connections.free());
+        let shared = free / limits::connection_share_divisor(free, pool.capacity());
+        let is_admitted = (self.presence.try_reserve(namespace, growth + headroom)).is_some()
+            && (pool.try_reserve_measured(shared, namespace, growth)).is_some();
         if is_admitted {
             self.set(bytes);
         }

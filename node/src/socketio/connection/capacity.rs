@@ -46,12 +46,14 @@ impl ConnectionCapacity {
         })
     }
 
-    /// How many more connections of the present average size would fit.
+    /// How many more connections of the present average size are available to be shared.
     fn free(&self) -> usize {
         let open = self.open.load(Relaxed);
         let average = self.memory.used() / open.max(1);
         let reserve = self.memory.capacity() / limits::SOCKET_RESERVE_DIVISOR;
-        let by_memory = self.memory.free().saturating_sub(reserve) / average.max(1);
+        let (free, capacity) = (self.memory.free(), self.memory.capacity());
+        let by_memory = free.saturating_sub(reserve) / average.max(1);
+        let by_memory = by_memory.div_ceil(limits::connection_share_divisor(free, capacity));
         by_memory.min(self.sessions_max.saturating_sub(open))
     }
 }
@@ -93,7 +95,10 @@ mod tests {
 
     #[test]
     fn a_customer_leaves_a_fifth_of_the_connections_or_of_their_memory() {
-        for (sessions_max, bytes) in [(100, 1 << 30), (100_000, 1016)] {
+        // The others have a smaller share of the last eighth of the memory.
+        for (sessions_max, bytes, expected) in
+            [(100, 1 << 30, [80, 16, 3]), (100_000, 1016, [80, 8, 4])]
+        {
             let pool = Pool::new(&table::CONNECTIONS, bytes);
             let capacity = ConnectionCapacity::new(sessions_max, &pool);
             let connect = |customer: Customer| {
@@ -110,8 +115,29 @@ mod tests {
                 let held = [1, 2, 3]
                     .map(Customer::new)
                     .map(|customer| Vec::from_iter((0..200).map_while(|_| connect(customer))));
-                assert_eq!(held.each_ref().map(Vec::len), [80, 16, 3]);
+                assert_eq!(held.each_ref().map(Vec::len), expected);
             }
+        }
+    }
+
+    #[test]
+    fn busy_customers_leave_memory_for_growth_and_for_a_quiet_one() {
+        for customers in [2, 3, 50] {
+            let pool = Pool::new(&table::CONNECTIONS, 100_000);
+            let capacity = ConnectionCapacity::new(100_000, &pool);
+            let connect = |customer| {
+                let (connection, memory) = (capacity.open(), pool.charge("any", 10));
+                drop(connection.reserve(Customer::new(customer))?);
+                connection.assign(Customer::new(customer));
+                Some((connection, memory))
+            };
+            let _busy =
+                Vec::from_iter((0..20_000).filter_map(|turn| connect(1 + turn % customers)));
+            let tenth = pool.capacity() / 10;
+            assert!((tenth..2 * tenth).contains(&pool.free()), "{customers}");
+            let _growth = pool.charge("API connections", pool.capacity() / 16);
+            let quiet = Vec::from_iter((0..20).map_while(|_| connect(customers + 1)));
+            assert_eq!(quiet.len(), 20, "{customers}");
         }
     }
 

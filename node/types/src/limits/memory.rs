@@ -16,3 +16,13 @@ pub const MEMORY_FULL_RETRY_AFTER_S: u32 = 5;
 pub const fn is_within_share(held: u64, free: u64) -> bool {
     held <= free.saturating_mul(4)
 }
+
+/// What the free part of the pool `connections` is divided by, before it is shared.
+///
+/// In the pool's last eighth, an owner may hold only an eighth of the free bytes. Admitted
+/// connections still grow, and API callers count in the same pool. They would otherwise use up what
+/// two busy customers leave.
+#[must_use]
+pub const fn connection_share_divisor(free: usize, capacity: usize) -> usize {
+    if free < capacity / 8 { 32 } else { 1 }
+}
