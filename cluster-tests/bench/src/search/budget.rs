@@ -29,6 +29,8 @@ const BODY_BYTES_MAX: u64 = 7_000_000;
 const PAGE_BYTES: u64 = 256 * 1024;
 /// The size of a member in a list, without its data and status.
 const MEMBER_BYTES: u64 = 120;
+/// What a presence subscription and its member take of the connections' memory.
+const WATCH_BYTES: u64 = 1_200;
 /// With more customers, their fair shares together leave almost nothing free.
 const FEW_CUSTOMERS: u64 = 3;
 
@@ -100,8 +102,9 @@ fn token_bytes(plan: &Plan) -> u64 {
     500 + plan.sizes[D::ClaimBytes] + 12 * plan.sizes[D::ClaimedRooms]
 }
 
-/// Whether the connections take at most half of what docs/guides/sizing.md allows.
-fn connections_fit(plan: &Plan) -> bool {
+/// Whether the connections take at most half of what docs/guides/sizing.md allows, if each needs
+/// `further_bytes` too.
+fn connections_fit(plan: &Plan, further_bytes: u64) -> bool {
     let (sizes, habits) = (&plan.sizes, &plan.habits);
     let polling = match habits.transport {
         Transport::Polling => 64_000 * habits.polling / 100,
@@ -116,24 +119,26 @@ fn connections_fit(plan: &Plan) -> bool {
     let stays_at_gateway =
         plan.entry == Entry::Gateway && (habits.is_sticky || habits.polling == 0);
     let percent = if stays_at_gateway { 59 } else { 23 };
-    2 * each * sizes[D::Connections] / nodes <= (plan.memory_mib << 20) * percent / 100
+    let bytes = (each + further_bytes) * sizes[D::Connections] / nodes;
+    2 * bytes <= (plan.memory_mib << 20) * percent / 100
 }
 
 /// Whether many customers exceed the nodes' capacity together. No node can then keep a place for a
 /// bystander.
 pub(super) fn is_crowded(plan: &Plan) -> bool {
-    plan.sizes.connected_customers() > FEW_CUSTOMERS && !connections_fit(plan)
+    plan.sizes.connected_customers() > FEW_CUSTOMERS && !connections_fit(plan, 0)
 }
 
 /// Whether the manual promises a further user of a loaded customer a connection and a session.
-/// It does not after the customer's own connections or sessions have used their share.
+/// It does not after the customer's own connections, presence or sessions have used their share.
 pub(super) fn has_room_for_neighbour(plan: &Plan) -> bool {
     let sizes = &plan.sizes;
     let rooms = sizes[D::JoinedRooms] + sizes[D::ClaimedRooms];
     let session = 4_000 + token_bytes(plan) + rooms * (400 + sizes[D::NameBytes]);
     let sessions_fit = sizes[D::Connections] * session <= (plan.memory_mib << 20) / 20;
     let grows = plan.steps().any(|step| step.operation.grows_sessions);
-    connections_fit(plan) && sessions_fit && !grows
+    let presence = sizes[D::WatchedRooms] * WATCH_BYTES;
+    connections_fit(plan, presence) && sessions_fit && !grows
 }
 
 /// The dimensions of which one must shrink, or `None` if the plan fits.

@@ -1,7 +1,7 @@
 //! Charges the memory of a watched room to its namespace.
 //!
 //! The memory counts in the pool `connections`. Presence has its own limit within that pool, so
-//! rooms that grow cannot keep clients from connecting.
+//! rooms that grow cannot keep other customers from connecting.
 
 use std::sync::Arc;
 
