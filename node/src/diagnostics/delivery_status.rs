@@ -30,7 +30,7 @@ struct SlowResponse {
 impl ProgressReports {
     /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
     /// unresponsive node does not hold up the others.
-    pub(super) async fn of(cluster: &Cluster, view: &GroupState, sessions: &[Session]) -> Self {
+    pub(super) async fn of(cluster: &Cluster, view: &GroupState, sessions: &[&Session]) -> Self {
         let connected = sessions.iter().filter(|session| view.is_connected(session));
         let queries = connected.take(limits::EXPLAINED_ASKED_MAX);
         let queries = queries

@@ -58,7 +58,7 @@ struct Explainer<'a> {
     now_ms: u64,
 }
 
-impl Explainer<'_> {
+impl<'a> Explainer<'a> {
     async fn finish(mut self) -> Explanation {
         let Subject { offset, key, .. } = &self.query.subject;
         let mut verdict = match (offset, key) {
@@ -101,7 +101,7 @@ impl Explainer<'_> {
     }
 
     /// The sessions that the query names, without duplicates.
-    fn sessions(&self) -> Vec<Session> {
+    fn sessions(&self) -> Vec<&'a Session> {
         let Subject {
             socket, identity, ..
         } = &self.query.subject;
@@ -113,8 +113,7 @@ impl Explainer<'_> {
         let mut seen = BTreeSet::new();
         let sessions = by_id.into_iter().chain(named);
         let sessions = sessions.filter(|session| seen.insert(session.id));
-        let sessions = sessions.take(limits::EXPLAINED_SOCKETS_MAX);
-        sessions.cloned().collect()
+        sessions.take(limits::EXPLAINED_SOCKETS_MAX).collect()
     }
 
     fn delivery_status<'s>(
@@ -223,13 +222,13 @@ impl Explainer<'_> {
             self.delivery_status(session, &reports)
                 .event_delivery(&event)
         };
-        let findings: Vec<Finding> = targets.iter().map(event_delivery).collect();
+        let findings: Vec<Finding> = targets.iter().copied().map(event_delivery).collect();
         self.lines.extend(findings.iter().map(Finding::line));
         summary(&findings, is_partial)
     }
 
     /// The first recipients of an event, and whether there may be more.
-    fn recipients(&self, event: &Event) -> (Vec<Session>, bool) {
+    fn recipients(&self, event: &Event) -> (Vec<&'a Session>, bool) {
         let names = (&event.rooms[..], &event.except[..]);
         let limit = limits::EXPLAINED_SOCKETS_MAX;
         let members = self.view.targets_page(&event.namespace, names, None, limit);
@@ -238,7 +237,7 @@ impl Explainer<'_> {
             let fate = self.view.fate(session, event.position, rooms, except);
             matches!(fate, Fate::Owed { .. })
         };
-        let recipients = members.iter().filter(is_recipient).map(|of| (*of).clone());
+        let recipients = members.iter().filter(is_recipient).copied();
         (recipients.collect(), members.len() >= limit)
     }
 }
