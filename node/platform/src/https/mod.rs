@@ -34,6 +34,10 @@ use crate::tls::Trust;
 
 const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 
+/// The read buffer of a connection, which also bounds a response's headers. With hyper's 400 KiB,
+/// the connections that wait for a pool took over 100 MiB.
+const BUFFER_BYTES_MAX: usize = 32 * 1024;
+
 /// An HTTP/1.1 client with a connection pool. It follows no redirects.
 #[derive(Debug)]
 pub struct Client {
@@ -63,6 +67,7 @@ impl Client {
         let http = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(limits::WEBHOOK_IDLE_TIMEOUT)
+            .http1_max_buf_size(BUFFER_BYTES_MAX)
             .build(HttpsConnector::from((connector, tls)));
         Ok(Self { http, proxies })
     }
