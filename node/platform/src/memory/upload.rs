@@ -9,6 +9,10 @@ use roomcast_types::limits::{BURST_BYTES, UPLOAD_UNITS, UPLOAD_UNITS_PER_USER};
 use super::{Memory, Pace, Reservation};
 use crate::limiter::{Permit, User};
 
+/// The owner of the medium uploads in a full pool, which they may exceed by an eighth. Each
+/// namespace's first large upload is admitted, so a few namespaces can fill the pool.
+const OVERDRAFT: &str = "medium uploads in a full pool";
+
 /// The memory and the progress of one upload.
 #[derive(Debug)]
 pub struct UploadGrant {
@@ -35,11 +39,14 @@ impl Memory {
             Some(user) => Some(self.uploads.reserve(&user, units).await),
             None => None,
         };
-        let reservation = if expected <= BURST_BYTES {
-            let owner = format!("{owner} (medium uploads)");
-            self.requests.reserve(&owner, expected).await
+        let pool = &self.requests;
+        let reservation = if expected > BURST_BYTES {
+            pool.reserve(owner, expected).await
+        } else if pool.free() == 0 && pool.held_by(OVERDRAFT) < pool.capacity() / 8 {
+            pool.charge(OVERDRAFT, expected)
         } else {
-            self.requests.reserve(owner, expected).await
+            let owner = format!("{owner} (medium uploads)");
+            pool.reserve(&owner, expected).await
         };
         UploadGrant {
             reservation,
@@ -105,5 +112,18 @@ mod tests {
         assert!(!waiting.is_empty());
         let medium = memory.reserve_upload("/a", Some(User(200)), 0, 20_000);
         assert!(medium.now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn the_large_uploads_of_many_namespaces_delay_no_medium_upload() {
+        let memory = Memory::new(128 << 20, true);
+        let upload = |owner: usize, bytes| {
+            let owner = format!("/{owner}");
+            memory.reserve_upload(&owner, None, 0, bytes).now_or_never()
+        };
+        let _stalled = Vec::from_iter((0..20).map(|owner| upload(owner, LARGE)));
+        assert_eq!(memory.requests.free(), 0);
+        let medium = Vec::from_iter((20..200).map_while(|owner| upload(owner, BURST_BYTES)));
+        assert_eq!(medium.len(), memory.requests.capacity() / 8 / BURST_BYTES);
     }
 }
