@@ -57,6 +57,7 @@ mod reference;
 mod refused_connect;
 mod refused_resume;
 mod released;
+mod responses;
 mod restart;
 mod resume;
 mod rust_client;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use roomcast_platform::admission::RunningWork;
 use roomcast_platform::limiter::User;
-use roomcast_platform::memory::{Memory, Pace, UploadGrant};
+use roomcast_platform::memory::{Memory, Pace, Reservation, UploadGrant};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
@@ -20,6 +20,9 @@ const NO_NAMESPACE: &str = "new connections";
 
 /// The bytes of a message that cost as much CPU time as a small event.
 const UNIT_BYTES: usize = 4096;
+
+/// What a connection may queue even if `deliveries` is full. It is small beside the connection.
+pub(crate) const SMALL_BACKLOG_BYTES: usize = limits::BURST_BYTES / 8;
 
 /// A part of an upload.
 #[derive(Debug, Clone, Copy)]
@@ -123,6 +126,29 @@ impl Account {
     pub fn charge(&self, frames: &Frames) {
         let bytes = frames.len() + limits::QUEUE_ITEM_BYTES;
         frames.reserve_once(|| self.memory.deliveries.charge(&self.owner(), bytes));
+    }
+
+    /// Whether frames that cannot be dropped may be charged above the pool's capacity, for a socket
+    /// that already holds `held` bytes. The overdraft is as large as the pool.
+    pub fn may_overdraw(&self, held: usize, frames: &Frames) -> bool {
+        let pool = &self.memory.deliveries;
+        held + frames.len() <= SMALL_BACKLOG_BYTES
+            || frames.is_nearly_reserved()
+            || pool.used() / 2 < pool.capacity()
+    }
+
+    /// Counts large frames in `deliveries`, if they fit into their owner's share or have a `grant`.
+    pub fn try_charge(&self, frames: &Frames, grant: Option<Reservation>) -> bool {
+        if frames.len() <= SMALL_BACKLOG_BYTES {
+            return true;
+        }
+        let (pool, bytes) = (&self.memory.deliveries, frames.own_bytes());
+        let Some(mut memory) = grant.or_else(|| pool.try_reserve(&self.owner(), bytes)) else {
+            return false;
+        };
+        memory.resize(bytes);
+        frames.reserve_once(|| memory);
+        true
     }
 
     /// Records that `received` of at most `expected` bytes have arrived. Waits for memory when the

@@ -20,7 +20,7 @@ use roomcast_platform::metrics;
 use roomcast_types::limits;
 use tokio::sync::Notify;
 
-use super::account::Account;
+use super::account::{Account, SMALL_BACKLOG_BYTES};
 use super::frames::Frames;
 
 /// Frames taken from a session's outbox, to be written front first.
@@ -225,7 +225,7 @@ impl Outbox {
             credit.resize(frames.len());
             frames.reserve_once(|| *credit);
         }
-        let is_small = state.cost() + frames.len() <= limits::BURST_BYTES / 8;
+        let is_small = state.cost() + frames.len() <= SMALL_BACKLOG_BYTES;
         let is_backlog = state.frames > 0 && (state.blocked || state.cost() > limits::BURST_BYTES);
         let is_admitted = match is_backlog {
             true => !pool.is_half_full(),

@@ -30,7 +30,7 @@ pub(crate) async fn respond(
     socket: &Socket,
     event: &Event,
     ack: Option<Ack>,
-    authorize: impl FnOnce(&str) -> Result<(), Refusal>,
+    authorize: impl Fn(&str) -> Result<(), Refusal>,
 ) {
     let Some(ack) = ack else { return };
     let (room, query) = match read(event) {
@@ -38,23 +38,22 @@ pub(crate) async fn respond(
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
-    if socket.local.session.is_closed() {
-        // A client that has left may have queued many requests.
-        return ack.refuse(&OperationError::Gone.into());
-    }
-    let page = socket.read_history(&room, query).await;
-    match authorize(&room).and(page.map_err(Refusal::from)) {
-        Ok(mut page) => {
-            let attachments_max = match socket.local.parser {
-                Parser::Json => socket.local.session.client().attachments_max(),
-                Parser::Msgpack => usize::MAX,
-            };
-            cut(&mut page, attachments_max);
-            let (args, attachments) = page_json(socket, &room, &page);
-            ack.send_raw(args.as_bytes(), attachments);
+    let read_page = || async {
+        if socket.local.session.is_closed() {
+            // A client that has left may have queued many requests.
+            return Err(OperationError::Gone.into());
         }
-        Err(refusal) => ack.refuse(&refusal),
-    }
+        let page = socket.read_history(&room, query).await;
+        authorize(&room)?;
+        let attachments_max = match socket.local.parser {
+            Parser::Json => socket.local.session.client().attachments_max(),
+            Parser::Msgpack => usize::MAX,
+        };
+        let mut page = page?;
+        cut(&mut page, attachments_max);
+        Ok(page_json(socket, &room, &page))
+    };
+    ack.send_page(read_page).await;
 }
 
 fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {

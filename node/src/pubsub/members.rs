@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use super::reply::Refusal;
 use super::request::{query_options, room_name};
-use crate::socketio::{Event, OperationError, Socket};
+use crate::socketio::{Ack, Event, OperationError, Socket};
 use crate::spelling;
 
 /// The approximate size of a member in a response, without its identity, data and status.
@@ -28,8 +28,22 @@ struct Options {
     limit: Option<u32>,
 }
 
-/// Answers a `members` request.
-pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Refusal> {
+/// Answers a `members` request. A read can wait, so `authorize` is called before each one.
+pub(crate) async fn respond(
+    socket: &Socket,
+    event: &Event,
+    ack: Option<Ack>,
+    authorize: impl Fn() -> Result<(), Refusal>,
+) {
+    let Some(ack) = ack else { return };
+    let read_page = || async {
+        authorize()?;
+        Ok((read(socket, event).await?, Vec::new()))
+    };
+    ack.send_page(read_page).await;
+}
+
+async fn read(socket: &Socket, event: &Event) -> Result<String, Refusal> {
     let room = room_name(event)?;
     let options: Options = query_options(event)?;
     let after = match &options.after {
@@ -56,7 +70,7 @@ pub(crate) async fn respond(socket: &Socket, event: &Event) -> Result<String, Re
     let members = page.members.into_iter().zip(statuses);
     let members = Vec::from_iter(members.map(|(member, status)| RosterMember { member, status }));
     let bytes: usize = members.iter().map(member_bytes).sum();
-    io.take_turn(bytes / limits::PAGE_UNIT_BYTES).await;
+    io.take_turn_later(bytes / limits::PAGE_UNIT_BYTES, None);
     let (members, cut) = fit_page(members.iter(), limit);
     let next = cut.or(page.next);
     Ok(format!(

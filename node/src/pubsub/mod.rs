@@ -216,7 +216,13 @@ impl Handler for Pubsub {
             "ack" => socket.take_acknowledgement(&event, ack),
             // These futures are boxed, so that they do not enlarge the future of every publish.
             "members" => match may(Rights::MEMBERS) {
-                Ok(()) => reply(ack, Box::pin(members::respond(socket, &event)).await),
+                Ok(()) => {
+                    let authorize = || {
+                        let (grants, room) = (self.grants(socket), request::room_name(&event)?);
+                        checks::check_read(grants.as_deref(), socket, &room, Rights::MEMBERS)
+                    };
+                    Box::pin(members::respond(socket, &event, ack, authorize)).await;
+                }
                 Err(refusal) => reply(ack, Err(refusal)),
             },
             "presence" => match may(Rights::PRESENCE) {

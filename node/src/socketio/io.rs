@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_cluster::{Cluster, Group};
-use roomcast_platform::admission::AdmissionControl;
+use roomcast_platform::admission::{AdmissionControl, RunningWork};
+use roomcast_platform::edge;
 use roomcast_proto::command::SetData;
 use roomcast_proto::command::op::Kind;
 use roomcast_types::ids::SocketId;
@@ -45,6 +46,18 @@ impl Io {
     pub(crate) async fn take_turn(&self, units: usize) {
         let owner = || Arc::clone(&self.namespace);
         self.admission().turns.take(units, owner).await;
+    }
+
+    /// Like [`Self::take_turn`], for a page that has been read and must not wait in memory. The
+    /// namespace's next turns wait instead, and `work` counts at its gate until then.
+    pub(crate) fn take_turn_later(&self, units: usize, work: Option<RunningWork>) {
+        if units > 0 {
+            let io = self.clone();
+            edge::spawn(async move {
+                io.take_turn(units).await;
+                drop(work);
+            });
+        }
     }
 
     pub(crate) fn admission(&self) -> &AdmissionControl {

@@ -78,6 +78,7 @@ pub(crate) use rooms::join_replay::replay_request;
 pub use rooms::query::RemoteSocket;
 pub(crate) use socket::WeakSocket;
 pub use socket::ack::Ack;
+pub(crate) use socket::ack::SharedArguments;
 pub(crate) use socket::event_context::has_numeric_name;
 pub use socket::extensions::Extensions;
 pub(crate) use socket::move_notice::MoveNotice;

@@ -148,7 +148,8 @@ impl LocalSocket {
         let is_keeping_up = held <= limits::BURST_BYTES
             || held <= limits::SOCKET_ANSWERS_HELD_BYTES_MAX && self.session.is_writable();
         let free = account.memory().deliveries.free();
-        let has_memory = is_keeping_up || limits::is_within_share(held as u64, free as u64);
+        let has_memory = is_keeping_up && account.may_overdraw(held, frames)
+            || limits::is_within_share((held + frames.len()) as u64, free as u64);
         let has_capacity = has_memory && quota.try_acquire(frames);
         if !has_capacity {
             self.session.close(CloseReason::SlowConsumer);

@@ -14,7 +14,7 @@ use roomcast_types::limits;
 
 use super::diff::{Diff, diff_fields};
 use crate::pubsub::members::{fit_page, page_json};
-use crate::socketio::Io;
+use crate::socketio::{Io, SharedArguments};
 
 /// The most responses that are cached. After that, a request for changes gets the members instead.
 const CACHED_MAX: usize = 64;
@@ -40,11 +40,11 @@ pub(super) struct Listing<'a> {
 
 /// The encoded responses for one [`Listing`].
 #[derive(Debug, Default)]
-pub(super) struct Responses(Vec<(Start, Arc<str>)>);
+pub(super) struct Responses(Vec<(Start, Arc<SharedArguments>)>);
 
 impl Responses {
     /// Returns the arguments of the acknowledgement, as a JSON array.
-    pub(super) async fn get(&mut self, listing: Listing<'_>, start: Start) -> Arc<str> {
+    pub(super) async fn get(&mut self, listing: Listing<'_>, start: Start) -> Arc<SharedArguments> {
         if let Some(response) = self.cached(start) {
             return response;
         }
@@ -59,18 +59,18 @@ impl Responses {
         self.cache(start, response)
     }
 
-    fn page(&mut self, listing: Listing<'_>, after: Option<SocketId>) -> Arc<str> {
+    fn page(&mut self, listing: Listing<'_>, after: Option<SocketId>) -> Arc<SharedArguments> {
         let start = Start::Members(after);
         let cached = self.cached(start);
         cached.unwrap_or_else(|| self.cache(start, encode(listing.page(after))))
     }
 
-    fn cached(&self, start: Start) -> Option<Arc<str>> {
+    fn cached(&self, start: Start) -> Option<Arc<SharedArguments>> {
         let (_, response) = self.0.iter().find(|(known, _)| *known == start)?;
         Some(Arc::clone(response))
     }
 
-    fn cache(&mut self, start: Start, response: Arc<str>) -> Arc<str> {
+    fn cache(&mut self, start: Start, response: Arc<SharedArguments>) -> Arc<SharedArguments> {
         if self.0.len() < CACHED_MAX || start == Start::Members(None) {
             self.0.push((start, Arc::clone(&response)));
         }
@@ -78,9 +78,9 @@ impl Responses {
     }
 }
 
-fn encode(response: JsonObject) -> Arc<str> {
+fn encode(response: JsonObject) -> Arc<SharedArguments> {
     metrics::presence_encodings().increment(1);
-    format!("[{response}]").into()
+    SharedArguments::new(format!("[{response}]"))
 }
 
 impl Listing<'_> {

@@ -369,7 +369,7 @@ impl Room {
         let (room, latest) = (self.name.clone(), Arc::clone(&self.latest));
         let notice = socket.before_move(move |socket| ask_to_resubscribe(socket, &room, &latest));
         // Send immediately, so that the response precedes the first diff.
-        ack.send_now(response.as_bytes());
+        ack.send_shared(&response);
         if socket.is_gone() {
             self.ended.push(connection_id);
         } else {

@@ -278,13 +278,28 @@ async fn equal_requests_between_two_diffs_share_one_response() {
     let mut responses = Responses::default();
     let page = responses.get(listing, Start::Members(None)).await;
     let changes = responses.get(listing, Start::Since(listing.end)).await;
-    assert!(page.contains("ann") && !changes.contains("ann"));
+    assert!(page.json.contains("ann") && !changes.json.contains("ann"));
     for (start, expected) in [
         (Start::Members(None), &page),
         (Start::Since(listing.end), &changes),
         (Start::Since("zzzz.1.1".parse().unwrap()), &page),
     ] {
         assert!(Arc::ptr_eq(&responses.get(listing, start).await, expected));
+    }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_large_shared_response_lists_the_same_members_as_a_page_of_its_own() {
+    let (node, mut wires) = (node().await, Vec::new());
+    for number in 0..20 {
+        wires.push(client(&node, &format!("{number:0200}"), Some("r")).await);
+    }
+    let own = wires[0].ask(r#"["members","r"]"#).await;
+    assert!(own.to_string().len() > limits::QUEUE_ALLOWANCE_BYTES);
+    for wire in &mut wires[..2] {
+        let shared = wire.ask(r#"["presence","r"]"#).await;
+        assert_eq!(shared["members"], own["members"]);
     }
     node.end().await;
 }

@@ -216,7 +216,7 @@ impl Io {
         }
         let (gates, units) = (&self.admission().history, query.limit.clamp(8, 128) / 2);
         let work = gates.enter(&self.namespace, units).await;
-        let _work = work.ok_or(OperationError::Overloaded)?;
+        let work = work.ok_or(OperationError::Overloaded)?;
         self.take_turn(units / 4).await;
         let located = query.locate(self, room).await?;
         let is_backward = query.before.is_some();
@@ -229,7 +229,7 @@ impl Io {
             .page(&self.namespace, &positions, Wait::Limited);
         let events = events.await?;
         let bytes: usize = events.iter().map(entry_bytes).sum();
-        self.take_turn(bytes / limits::PAGE_UNIT_BYTES).await;
+        self.take_turn_later(bytes / limits::PAGE_UNIT_BYTES, Some(work));
         let offset_of = |position| group.replica.event_offset(epoch, position);
         let last = events.last().map(|event| event.position);
         let cut_at = last.filter(|_| events.len() < positions.len());

@@ -1,18 +1,49 @@
 //! The acknowledgement of an event from a client.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use roomcast_cluster::LocalSocket;
 use roomcast_engine::Frames;
+use roomcast_engine::frames::SharedPayload;
 use roomcast_platform::denials::{self, DenialKind};
+use roomcast_proto::socketio::{Parser, encode};
 use roomcast_types::ids::Position;
+use roomcast_types::limits;
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::event_context::{self, EventContext};
-use crate::socketio::Answer;
 use crate::socketio::arguments;
 use crate::socketio::refusal::Refusal;
+use crate::socketio::{Answer, OperationError};
+
+/// How long a page waits for memory. The node closes the connections of stalled readers meanwhile.
+const PAGE_WAIT_MAX: Duration = limits::STALL_DEADLINE.saturating_mul(2);
+
+/// The arguments of many acknowledgements, whose frames share them if they are large.
+#[derive(Debug)]
+pub(crate) struct SharedArguments {
+    /// A JSON array.
+    pub(crate) json: String,
+    payload: OnceLock<Arc<SharedPayload>>,
+}
+
+impl SharedArguments {
+    pub(crate) fn new(json: String) -> Arc<Self> {
+        let payload = OnceLock::new();
+        Arc::new(Self { json, payload })
+    }
+
+    fn payload(&self) -> &Arc<SharedPayload> {
+        self.payload.get_or_init(|| {
+            let mut messages = Parser::Json.ack("/", 0, self.json.as_bytes(), &[]);
+            messages.text.advance(encode::ack("/", 0, b"", 0).len());
+            SharedPayload::new(messages)
+        })
+    }
+}
 
 /// Sends the acknowledgement of one event, at most once.
 ///
@@ -60,6 +91,33 @@ impl Ack {
         self.send_args(args, &attachments);
     }
 
+    /// Sends the page that `read` returns, as arguments and attachments. A large page that does not
+    /// fit into the pool `deliveries` is dropped, and is read again after its memory is granted.
+    pub(crate) async fn send_page<F>(mut self, read: impl Fn() -> F)
+    where
+        F: Future<Output = Result<(String, Vec<Bytes>), Refusal>>,
+    {
+        let mut grant = None;
+        loop {
+            let frames = match read().await {
+                Ok((args, attachments)) => self.frames(args.as_bytes(), &attachments),
+                Err(refusal) => return self.refuse(&refusal),
+            };
+            let account = self.socket.session.account();
+            if account.try_charge(&frames, grant) {
+                self.answered = true;
+                return self.socket.ack_after_operations(frames);
+            }
+            let (owner, bytes) = (account.owner(), frames.len());
+            drop(frames);
+            let reserved = account.memory().deliveries.reserve(&owner, bytes);
+            grant = timeout(PAGE_WAIT_MAX, reserved).await.ok();
+            if grant.is_none() {
+                return self.refuse(&OperationError::Overloaded.into());
+            }
+        }
+    }
+
     /// Replies with an error, and counts the error in the metrics.
     pub fn refuse(self, refusal: &Refusal) {
         let answer = event_context::run_with(Some(self.context()), || refusal.to_answer());
@@ -88,6 +146,19 @@ impl Ack {
     /// Acknowledges immediately, without waiting for pending operations.
     pub(crate) fn send_now(mut self, args: &[u8]) {
         let frames = self.frames(args, &[]);
+        self.answered = true;
+        self.socket.send_now(&frames);
+    }
+
+    /// Like [`Self::send_now`], for arguments that many clients get.
+    pub(crate) fn send_shared(mut self, args: &SharedArguments) {
+        let frames = match self.socket.parser {
+            Parser::Json if args.json.len() > limits::QUEUE_ALLOWANCE_BYTES => {
+                let head = encode::ack(&self.socket.namespace, self.id, b"", 0);
+                Frames::around(&head, args.payload(), b"")
+            }
+            _ => self.frames(args.json.as_bytes(), &[]),
+        };
         self.answered = true;
         self.socket.send_now(&frames);
     }
