@@ -80,6 +80,7 @@ impl Callbacks for HandlerCallbacks {
         Box::pin(async move {
             let mut decision = deciding.await?;
             let mut rooms = NamedRooms::read(attempt, group, field, &decision.rooms);
+            rooms.fetch_count().await;
             self.0.grant_named_rooms(&mut rooms);
             decision.named_rooms = rooms.granted;
             Ok(decision)

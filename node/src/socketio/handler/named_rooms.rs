@@ -7,6 +7,7 @@ use std::sync::Arc;
 use roomcast_cluster::Group;
 use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_state::TARGETS_MAX;
+use roomcast_state::queries::ExistingRooms;
 use roomcast_types::ids::SocketId;
 use serde::Deserialize;
 use serde_json::Value;
@@ -22,6 +23,8 @@ pub struct NamedRooms<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) claims: Option<&'a Claims>,
     group: &'a Group,
+    /// The namespace's rooms according to a member, if this thin gateway does not know them.
+    fetched_count: Option<usize>,
     pub(crate) names: Vec<String>,
     /// Set by the handler, unless it leaves all rooms to `join`.
     pub(crate) granted: Option<GrantedRooms>,
@@ -65,17 +68,29 @@ impl<'a> NamedRooms<'a> {
             namespace,
             claims: attempt.claims,
             group,
+            fetched_count: None,
             names,
             granted: None,
+        }
+    }
+
+    /// Asks a member for the number of rooms, if this node has no session in the namespace yet.
+    pub(super) async fn fetch_count(&mut self) {
+        if !self.names.is_empty() && self.room_count().is_none() {
+            let (namespace, rooms) = (self.namespace.into(), Vec::new());
+            let query = ExistingRooms { namespace, rooms };
+            let found = self.group.query_for(self.namespace, query).await;
+            self.fetched_count = found.ok().map(|(_, (count, _))| count);
         }
     }
 
     /// The number of rooms that the namespace has now, if this node knows it.
     pub(crate) fn room_count(&self) -> Option<usize> {
         let namespace = self.namespace;
-        self.group.with_state(|it| {
+        let known = self.group.with_state(|it| {
             it.knows_room_count(namespace)
                 .then(|| it.room_count(namespace))
-        })
+        });
+        known.or(self.fetched_count)
     }
 }
