@@ -266,6 +266,42 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
 }
 
 #[tokio::test]
+async fn the_first_client_of_a_namespace_starts_in_the_rooms_of_its_connect() {
+    let cluster = Cluster::start(&spec().flag("--rooms-per-namespace", "64")).await;
+    let cluster = cluster.unwrap();
+    wait_until_thin(&cluster, [0.0; 3]).await;
+    let auth = json!({ "roomcast:join": "r" });
+    let ann = Session::open(cluster.addrs[EMPTY].client, "", &auth).await;
+    let members = ann.unwrap().ask("members", &[json!("r")]).await.unwrap();
+    assert_eq!(members["count"], 1, "{members}");
+}
+
+#[tokio::test]
+async fn joins_by_the_server_do_not_keep_new_clients_from_a_small_gateway() {
+    let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
+    let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    wait_until_thin(&cluster, [0.0; 3]).await;
+    let mut sessions = Vec::new();
+    for user in 0..250 {
+        sessions.push(open(&cluster, BUSY, &format!("user{user}")).await);
+    }
+    let rooms = Vec::from_iter((0..900).map(|room| room.to_string()));
+    for session in &sessions {
+        let join = json!({ "rooms": [session.sid()], "join": rooms }).to_string();
+        let joined = http::post(cluster.addrs[MEMBER].api, "/v1/sockets-join", &join).await;
+        assert_eq!(joined.unwrap().status, 200);
+    }
+    let pool = (
+        "roomcast_resource_bytes",
+        &[r#"resource="connections""#][..],
+    );
+    let is_below_capacity = |bytes: &[f64]| (40e6..60e6).contains(&bytes[BUSY]);
+    cluster.wait_metric(pool, is_below_capacity).await.unwrap();
+    open(&cluster, BUSY, "ann").await.join("r").await.unwrap();
+}
+
+#[tokio::test]
 async fn a_small_gateway_stops_large_sessions_and_still_admits_new_clients() {
     let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
     let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
@@ -289,6 +325,14 @@ async fn a_small_gateway_stops_large_sessions_and_still_admits_new_clients() {
         let api = cluster.addrs[node].api.to_string();
         roomcast(&["backup", "--api", &api, "--to", file.to_str().unwrap()]).await
     };
+    for user in 0..20 {
+        let mut session = open(&cluster, MEMBER, &format!("other{user}")).await;
+        let own = Vec::from_iter(names.iter().map(|name| format!("{user}:{name}")));
+        assert_eq!(
+            session.ask("join", &[json!(own)]).await.unwrap()["ok"],
+            true
+        );
+    }
     let error = back_up(BUSY).await.unwrap_err().to_string();
     assert!(error.contains("back up through a member"), "{error}");
     back_up(MEMBER).await.unwrap();

@@ -55,6 +55,8 @@ impl CopyMemory {
                 held.insert(namespace, memory);
             }
         }
+        let is_short = self.pool.free() < self.pool.capacity() / RESERVE_DIVISOR;
+        state.limit_away_copies(is_short.then_some(SMALL_COPY_BYTES));
     }
 
     /// Reserves what an operation adds to a large copy. Hold the result until it is applied.
@@ -75,10 +77,10 @@ impl CopyMemory {
         memory.map(Some).ok_or(NoMemory)
     }
 
-    /// Whether the pool is above its capacity. A gateway cannot reject the joins that other nodes
-    /// submit, so these can overfill it.
+    /// Whether half of the reserve for new connections is gone. A gateway cannot reject the joins
+    /// that other nodes submit, so these can take it.
     pub(super) fn is_overfull(&self) -> bool {
-        self.pool.used() > self.pool.capacity()
+        self.pool.free() < self.pool.capacity() / RESERVE_DIVISOR / 2
     }
 }
 

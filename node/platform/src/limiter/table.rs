@@ -262,7 +262,7 @@ limits! {
             capacity: MemoryParts(20), fairness: Fair,
             action: "The same. Above seven eighths, a session with more than about eight rooms \
                 gets `overloaded` for further ones. If the server overfills the pool with joins, \
-                such sessions' connections are closed.",
+                such sessions' connections are closed, and the gateway forgets their rooms.",
             file: "cluster/src/replica/copy_memory.rs",
         }
         REQUESTS: str {
@@ -327,9 +327,11 @@ limits! {
         }
         DELIVERIES: str {
             name: "deliveries", metric: Overloads,
-            counts: "Frames for slow clients, and queued volatile and transient events",
+            counts: "Frames for slow clients, responses, and queued volatile and transient events",
             capacity: MemoryParts(3), fairness: Fair,
-            action: "A socket catches up from the log. A large volatile event is dropped.",
+            action: "A socket catches up from the log. A large volatile event is dropped. A large \
+                page of `history` or `members` waits for six seconds, and then gets `overloaded`. \
+                Other large responses may double the pool, and then close their connections.",
             file: "engine/src/outbox.rs",
         }
     }

@@ -98,6 +98,11 @@ impl Session {
         let rooms = self.rooms().map(|room| copied_room_bytes(room));
         without_rooms as usize + rooms.sum::<usize>()
     }
+
+    /// Removes all rooms and their grants from a copy.
+    pub(crate) fn forget_rooms(&mut self) {
+        (self.open, self.grants) = Default::default();
+    }
 }
 
 impl SessionTable {

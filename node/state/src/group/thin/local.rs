@@ -53,6 +53,8 @@ struct Thin {
     /// The state that this one has replaced, and the log time of that. It has the sessions of the
     /// sockets that were closing then.
     former: Option<(u64, GroupState)>,
+    /// See [`LocalState::limit_away_copies`].
+    away_bytes_max: Option<usize>,
 }
 
 #[derive(Debug, Default)]
@@ -146,6 +148,14 @@ impl LocalState {
         entries.iter_mut().for_each(|it| thin.apply(state, it));
         thin.forget_departed(state);
         Some(entries)
+    }
+
+    /// Makes the next pages remove the rooms from larger copies of away sessions, while memory is
+    /// short. Only disconnect handlers read those rooms, and a resume brings a new copy.
+    pub fn limit_away_copies(&mut self, bytes_max: Option<usize>) {
+        if let Some(thin) = &mut self.thin {
+            thin.away_bytes_max = bytes_max;
+        }
     }
 
     /// Removes the state that a thin gateway had before its last start, as soon as no handler needs
@@ -383,6 +393,10 @@ impl Thin {
                     let now_us = state.log.time_us();
                     let (owner, bytes) = (copy.owner, copy.copy_bytes());
                     patch.apply(copy);
+                    let is_large = |max| copy.copy_bytes() > max;
+                    if !copy.is_connected() && self.away_bytes_max.is_some_and(is_large) {
+                        copy.forget_rooms();
+                    }
                     self.resize(&copy.namespace, bytes, copy.copy_bytes());
                     if copy.owner != owner {
                         self.departed.push_back((now_us, id, copy.generation));
