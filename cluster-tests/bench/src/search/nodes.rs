@@ -249,8 +249,11 @@ fn memory_gauges(metrics: &str) -> String {
 }
 
 /// Reads the gauge of each node in turn, and keeps its largest value. Never returns.
+///
+/// The check excludes the memory of connections that have closed. Their small allocations share
+/// pages with lasting ones, so the allocator can only reuse that memory.
 pub(super) async fn watch_unaccounted(site: &Site, largest: &mut Option<u64>) {
-    let mut connections = [const { None }; NODES];
+    let (mut connections, mut open_peaks) = ([const { None }; NODES], [0; NODES]);
     for index in (0..NODES).cycle() {
         sleep(SCRAPE_EVERY).await;
         let scrape = async {
@@ -274,7 +277,9 @@ pub(super) async fn watch_unaccounted(site: &Site, largest: &mut Option<u64>) {
         };
         let bytes = metric(line, UNACCOUNTED, &[]) as u64;
         *largest = Some(bytes).max(*largest);
-        if bytes > site.memory_bytes[index] / 3 {
+        let open = metric(&metrics, "roomcast_resource_bytes", &[r#""connections""#]) as u64;
+        open_peaks[index] = open_peaks[index].max(open);
+        if bytes > site.memory_bytes[index] / 3 + (open_peaks[index] - open) {
             let (name, mib, limit) = (name_of(index), bytes >> 20, site.memory_bytes[index] >> 20);
             let text = format!("{name} has {mib} of {limit} MiB that no pool accounts for");
             site.report(Check::Unaccounted, false, &text);
