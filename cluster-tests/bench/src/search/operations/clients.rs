@@ -16,8 +16,8 @@ const MEMBERS: &[D] = &[D::RoomSize, D::Page, D::Concurrency];
 const PAST: &[D] = &[D::Page, D::Concurrency];
 const NEW_ROOMS: &[D] = &[D::EventRooms, D::NameBytes];
 
-pub(in crate::search) const CONNECT: Op = Op::new("connect", "", |_| {
-    vec![Action::Connect(String::new()).adding(1)]
+pub(in crate::search) const CONNECT: Op = Op::new("connect", "", |turn| {
+    vec![Action::Connect(String::new()).adding(1 + turn.size(D::ClaimedRooms))]
 })
 .drawn(4, Caller, LOGIN)
 .at_most(3_000)
@@ -56,7 +56,7 @@ pub(super) const ALL: &[Op] = &[
     Op::new("connect", "with rooms", |turn| {
         let rooms = turn.rooms(0..turn.size(D::JoinedRooms));
         let auth = format!(r#","roomcast:join":{}"#, rooms.json());
-        vec![Action::Connect(auth).adding(1 + rooms.count())]
+        vec![Action::Connect(auth).adding(1 + turn.size(D::ClaimedRooms) + rooms.count())]
     })
     .drawn(2, Watchers, &[D::JoinedRooms, D::AuthBytes, D::ClaimBytes])
     .at_most(3_000)
