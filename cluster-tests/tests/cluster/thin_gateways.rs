@@ -45,6 +45,23 @@ async fn wait_until_thin(cluster: &Cluster, sessions: [f64; 3]) {
     held.await.unwrap();
 }
 
+/// Starts a cluster whose member has far more memory than the gateway `BUSY`.
+async fn with_small_gateway() -> Cluster {
+    let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
+    let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    wait_until_thin(&cluster, [0.0; 3]).await;
+    cluster
+}
+
+/// Connects to the gateway `EMPTY` with a room in the connect, and lists that room's members.
+async fn members_after_connect(cluster: &Cluster, room: &str) -> Value {
+    let auth = json!({ "roomcast:join": room });
+    let session = Session::open(cluster.addrs[EMPTY].client, "", &auth).await;
+    let members = session.unwrap().ask("members", &[json!(room)]).await;
+    members.unwrap()
+}
+
 /// Removes the position at which a response was read.
 fn without_offset(mut response: Value) -> Value {
     response.as_object_mut().unwrap().remove("offset");
@@ -259,9 +276,7 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     bob.ask("leave", &[json!("a")]).await.unwrap();
     bob.join("c").await.unwrap();
     // This gateway has no session that would tell it the number of rooms.
-    let auth = json!({ "roomcast:join": "d" });
-    let eve = Session::open(cluster.addrs[EMPTY].client, "", &auth).await;
-    let members = eve.unwrap().ask("members", &[json!("d")]).await.unwrap();
+    let members = members_after_connect(&cluster, "d").await;
     assert_eq!(members["count"], 0, "{members}");
 }
 
@@ -270,18 +285,13 @@ async fn the_first_client_of_a_namespace_starts_in_the_rooms_of_its_connect() {
     let cluster = Cluster::start(&spec().flag("--rooms-per-namespace", "64")).await;
     let cluster = cluster.unwrap();
     wait_until_thin(&cluster, [0.0; 3]).await;
-    let auth = json!({ "roomcast:join": "r" });
-    let ann = Session::open(cluster.addrs[EMPTY].client, "", &auth).await;
-    let members = ann.unwrap().ask("members", &[json!("r")]).await.unwrap();
+    let members = members_after_connect(&cluster, "r").await;
     assert_eq!(members["count"], 1, "{members}");
 }
 
 #[tokio::test]
 async fn joins_by_the_server_do_not_keep_new_clients_from_a_small_gateway() {
-    let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
-    let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
-    let cluster = Cluster::start(&spec).await.unwrap();
-    wait_until_thin(&cluster, [0.0; 3]).await;
+    let cluster = with_small_gateway().await;
     let mut sessions = Vec::new();
     for user in 0..250 {
         sessions.push(open(&cluster, BUSY, &format!("user{user}")).await);
@@ -303,10 +313,7 @@ async fn joins_by_the_server_do_not_keep_new_clients_from_a_small_gateway() {
 
 #[tokio::test]
 async fn a_small_gateway_stops_large_sessions_and_still_admits_new_clients() {
-    let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
-    let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
-    let cluster = Cluster::start(&spec).await.unwrap();
-    wait_until_thin(&cluster, [0.0; 3]).await;
+    let cluster = with_small_gateway().await;
     let names = Vec::from_iter((0..900).map(|room| format!("{room:0200}")));
     let rooms = [json!(names)];
     let (mut sessions, mut ack) = (Vec::new(), json!({ "ok": true }));

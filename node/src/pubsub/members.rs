@@ -33,18 +33,18 @@ pub(crate) async fn respond(
     socket: &Socket,
     event: &Event,
     ack: Option<Ack>,
-    authorize: impl Fn() -> Result<(), Refusal>,
+    authorize: impl Fn(&str) -> Result<(), Refusal>,
 ) {
     let Some(ack) = ack else { return };
     let read_page = || async {
-        authorize()?;
-        Ok((read(socket, event).await?, Vec::new()))
+        let room = room_name(event)?;
+        authorize(&room)?;
+        Ok((read(socket, room, event).await?, Vec::new()))
     };
     ack.send_page(read_page).await;
 }
 
-async fn read(socket: &Socket, event: &Event) -> Result<String, Refusal> {
-    let room = room_name(event)?;
+async fn read(socket: &Socket, room: String, event: &Event) -> Result<String, Refusal> {
     let options: Options = query_options(event)?;
     let after = match &options.after {
         None => None,

@@ -103,6 +103,11 @@ impl Pubsub {
         self.authorizer.as_ref()?.grants(socket)
     }
 
+    /// Returns a check of the socket's current right to a room, for a read that can wait.
+    fn read_check(&self, socket: &Socket, right: Rights) -> impl Fn(&str) -> Result<(), Refusal> {
+        move |room| checks::check_read(self.grants(socket).as_deref(), socket, room, right)
+    }
+
     /// Applies rate and room limits.
     #[must_use]
     pub fn limited(self, floods: Floods) -> Self {
@@ -217,10 +222,7 @@ impl Handler for Pubsub {
             // These futures are boxed, so that they do not enlarge the future of every publish.
             "members" => match may(Rights::MEMBERS) {
                 Ok(()) => {
-                    let authorize = || {
-                        let (grants, room) = (self.grants(socket), request::room_name(&event)?);
-                        checks::check_read(grants.as_deref(), socket, &room, Rights::MEMBERS)
-                    };
+                    let authorize = self.read_check(socket, Rights::MEMBERS);
                     Box::pin(members::respond(socket, &event, ack, authorize)).await;
                 }
                 Err(refusal) => reply(ack, Err(refusal)),
@@ -231,10 +233,7 @@ impl Handler for Pubsub {
             },
             "history" => match may(Rights::HISTORY) {
                 Ok(()) => {
-                    let authorize = |room: &str| {
-                        let grants = self.grants(socket);
-                        checks::check_read(grants.as_deref(), socket, room, Rights::HISTORY)
-                    };
+                    let authorize = self.read_check(socket, Rights::HISTORY);
                     Box::pin(history::respond(socket, &event, ack, authorize)).await;
                 }
                 Err(refusal) => reply(ack, Err(refusal)),

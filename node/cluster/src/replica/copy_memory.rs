@@ -12,13 +12,11 @@ use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_proto::command::op::Kind;
 use roomcast_state::thin::{LocalState, copied_room_bytes};
 use roomcast_types::ids::SocketId;
+use roomcast_types::limits::{CONNECTIONS_RESERVE_DIVISOR, is_in_connections_reserve};
 
 /// A copy of this size may always grow. It has about eight rooms with short names, and adds less
 /// than half to the cost of its connection.
 const SMALL_COPY_BYTES: usize = 4 * 1024;
-
-/// Large copies leave this fraction of the pool for new connections, with any number of namespaces.
-const RESERVE_DIVISOR: usize = 8;
 
 /// The gateway has no memory for an operation's growth.
 #[derive(Debug)]
@@ -55,7 +53,7 @@ impl CopyMemory {
                 held.insert(namespace, memory);
             }
         }
-        let is_short = self.pool.free() < self.pool.capacity() / RESERVE_DIVISOR;
+        let is_short = is_in_connections_reserve(self.pool.free(), self.pool.capacity());
         state.limit_away_copies(is_short.then_some(SMALL_COPY_BYTES));
     }
 
@@ -71,7 +69,7 @@ impl CopyMemory {
         if held + added <= SMALL_COPY_BYTES {
             return Ok(None);
         }
-        let reserve = self.pool.capacity() / RESERVE_DIVISOR;
+        let reserve = self.pool.capacity() / CONNECTIONS_RESERVE_DIVISOR;
         let free = self.pool.free().saturating_sub(reserve);
         let memory = self.pool.try_reserve_measured(free, namespace, added);
         memory.map(Some).ok_or(NoMemory)
@@ -80,7 +78,7 @@ impl CopyMemory {
     /// Whether half of the reserve for new connections is gone. A gateway cannot reject the joins
     /// that other nodes submit, so these can take it.
     pub(super) fn is_overfull(&self) -> bool {
-        self.pool.free() < self.pool.capacity() / RESERVE_DIVISOR / 2
+        self.pool.free() < self.pool.capacity() / CONNECTIONS_RESERVE_DIVISOR / 2
     }
 }
 

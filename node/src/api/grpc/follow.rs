@@ -16,12 +16,9 @@ use parking_lot::Mutex;
 use prost::Message;
 use roomcast_proto::api::Followed;
 
-use crate::api::messages;
+use crate::api::messages::{self, GRPC_PREFIX_BYTES};
 use crate::api::paced::paced;
 use crate::socketio::{Code, Follow, Refusal};
-
-/// The flag and the length before a gRPC message.
-const PREFIX_BYTES: usize = 5;
 
 /// The extension of a response that has its real body. An extension must be `Clone` and `Sync`.
 #[derive(Clone)]
@@ -55,7 +52,7 @@ pub(super) async fn replace_body(mut response: Response) -> Response {
 
 fn message(followed: &Followed) -> Frame<Bytes> {
     let length = followed.encoded_len();
-    let mut data = Vec::with_capacity(PREFIX_BYTES + length);
+    let mut data = Vec::with_capacity(GRPC_PREFIX_BYTES + length);
     // The message is not compressed.
     data.push(0);
     data.extend((length as u32).to_be_bytes());

@@ -27,14 +27,13 @@ use super::json::batch;
 use super::listener::SpareRequest;
 use super::scopes::Rule;
 use crate::api::caller::Caller;
+use crate::api::messages::GRPC_PREFIX_BYTES;
 use crate::config::Scope;
 use crate::socketio::{Code, OperationError, Refusal};
 use crate::spelling;
 
 /// The content type of gRPC requests. A codec suffix may follow it.
 const GRPC_TYPE: &str = "application/grpc";
-/// The flag and the length before a gRPC message.
-const GRPC_PREFIX_BYTES: usize = 5;
 /// Reading stops above this size, and the handler rejects the request as too large.
 const BODY_BYTES_MAX: usize = limits::API_REQUEST_BYTES_MAX + GRPC_PREFIX_BYTES;
 /// The owner of the bodies above [`limits::BURST_BYTES`].

@@ -101,7 +101,7 @@ impl ApiListener {
                 let memory = pool.charge(OWNER, limits::API_CONNECTION_BYTES + tls_bytes);
                 let is_spare = self.permits.available_permits() < self.spare
                     || pool.held_by(OWNER) > pool.capacity() / 4
-                    || pool.free() < pool.capacity() / 8;
+                    || limits::is_in_connections_reserve(pool.free(), pool.capacity());
                 if is_spare {
                     metrics::overloads("api_connections").increment(1);
                 }

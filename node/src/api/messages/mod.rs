@@ -33,6 +33,9 @@ pub(crate) use target::{
 #[cfg(test)]
 mod tests;
 
+/// The flag and the length before a gRPC message.
+pub(crate) const GRPC_PREFIX_BYTES: usize = 5;
+
 /// Why the node has ended an event stream whose consumer did not read.
 pub(crate) const STALLED_STREAM: &str =
     "the consumer has stalled while this node's memory was scarce";

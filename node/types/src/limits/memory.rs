@@ -17,6 +17,15 @@ pub const fn is_within_share(held: u64, free: u64) -> bool {
     held <= free.saturating_mul(4)
 }
 
+/// This last fraction of the pool `connections` is kept for the clients of quiet customers.
+pub const CONNECTIONS_RESERVE_DIVISOR: usize = 8;
+
+/// Whether only the reserve of the pool `connections` is left.
+#[must_use]
+pub const fn is_in_connections_reserve(free: usize, capacity: usize) -> bool {
+    free < capacity / CONNECTIONS_RESERVE_DIVISOR
+}
+
 /// What the free part of the pool `connections` is divided by, before it is shared.
 ///
 /// In the pool's last eighth, an owner may hold only an eighth of the free bytes. Admitted
@@ -24,5 +33,9 @@ pub const fn is_within_share(held: u64, free: u64) -> bool {
 /// two busy customers leave.
 #[must_use]
 pub const fn connection_share_divisor(free: usize, capacity: usize) -> usize {
-    if free < capacity / 8 { 32 } else { 1 }
+    if is_in_connections_reserve(free, capacity) {
+        32
+    } else {
+        1
+    }
 }
