@@ -60,9 +60,9 @@ pub(crate) fn publish(rooms: &[impl AsRef<str>]) -> u64 {
     event(rooms.len()) + new_rooms(rooms) + TRACK * rooms.len() as u64
 }
 
-/// The cost of `memberships` in rooms that are all new.
-pub(crate) fn join(rooms: &[impl AsRef<str>], memberships: usize) -> u64 {
-    new_rooms(rooms) + SET * rooms.len() as u64 + MEMBERSHIP * memberships as u64
+/// The cost of `memberships` in rooms that are all new, and that each get `sets`.
+pub(crate) fn join(rooms: &[impl AsRef<str>], sets: u64, memberships: usize) -> u64 {
+    new_rooms(rooms) + SET * sets * rooms.len() as u64 + MEMBERSHIP * memberships as u64
 }
 
 /// The cost of a session's detail that has a name.
@@ -71,8 +71,8 @@ pub(crate) fn detail(name: &str) -> u64 {
 }
 
 /// The cost of a session whose rooms are all new.
-pub(crate) fn connect(rooms: &[impl AsRef<str>], data: &[u8]) -> u64 {
-    SESSION + ROOM + text(data.len()) + join(rooms, rooms.len() + 1)
+pub(crate) fn connect(rooms: &[impl AsRef<str>], sets: u64, data: &[u8]) -> u64 {
+    SESSION + ROOM + text(data.len()) + join(rooms, sets, rooms.len() + 1)
 }
 
 /// Extending or pinning an event cannot be rejected, so its publish sets that memory aside. The

@@ -228,7 +228,9 @@ impl MemoryUse {
         };
         let capacity = budget.capacity;
         let free = budget.free().saturating_sub(bytes);
-        if bytes == 0 || free > capacity / 2 {
+        // The group will assume this growth of its rivals too, which must not take the reserve.
+        let assumed = bytes.saturating_mul(budget.rivals * u64::from(self.is_divided));
+        if bytes == 0 || free.saturating_sub(assumed) > capacity / 2 {
             return true;
         }
         let holding = holding();
@@ -253,8 +255,6 @@ impl MemoryUse {
             headroom.max(kept)
         };
         let is_light = held + bytes <= capacity / LIGHT_DIVISOR && headroom <= free;
-        // The group will assume this growth of its rivals too, which must not take the reserve.
-        let assumed = bytes.saturating_mul(budget.rivals * u64::from(self.is_divided));
         let respects_reserve =
             is_light || free.saturating_sub(assumed) >= capacity / RESERVE_DIVISOR + kept;
         (is_identity_within && respects_reserve && is_within_share(held + bytes, free))

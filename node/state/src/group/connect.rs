@@ -60,7 +60,8 @@ impl GroupState {
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         if !(connect.end_subscriber && replaced.is_some()) {
-            let growth = Growth::Sessions(footprint::connect(&rooms, &connect.data));
+            let sets = self.room_sets(1, connect.subscriber.is_some() && !connect.end_subscriber);
+            let growth = Growth::Sessions(footprint::connect(&rooms, sets, &connect.data));
             self.admit(&connect.namespace, identity, growth)?;
         }
         let loss = self.subscriber_loss(&connect);

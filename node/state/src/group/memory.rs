@@ -175,6 +175,14 @@ impl GroupState {
         }
     }
 
+    /// Returns the most sets that a room gains when so many sessions enter it.
+    pub(super) fn room_sets(&self, sessions: usize, has_subscriber: bool) -> u64 {
+        match self.log.has(Feature::MemoryBudgets) {
+            true => 1 + u64::from(sessions > 1) + u64::from(has_subscriber),
+            false => 1,
+        }
+    }
+
     /// Returns the pins that a publish must reserve.
     pub(super) fn pins_for(&self, publish: &Publish, namespace: &NamespaceState) -> u64 {
         if publish.request.is_some() || !self.log.has(Feature::MemoryBudgets) {

@@ -44,7 +44,8 @@ impl GroupState {
         }
         let details = self.replay_bytes(session, &join.rooms, join.replay.as_ref())
             + self.grant_bytes(session, &grants);
-        self.admit_to_session(session, footprint::join(&new, new.len()) + details)?;
+        let sets = self.room_sets(1, session.subscription.is_some());
+        self.admit_to_session(session, footprint::join(&new, sets, new.len()) + details)?;
         let id = session.id;
         let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
         self.add_to_rooms(ctx.position, &id, &new, effects);
@@ -218,6 +219,7 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let ids = self.select_sessions(join.sockets.as_ref(), &join.rooms)?;
         let (mut entered, mut replay_bytes) = (Vec::with_capacity(ids.len()), 0);
+        let mut has_subscriber = false;
         // All or nothing: if any session would exceed its room limit, no session joins.
         for &id in &ids {
             let session = self
@@ -229,10 +231,12 @@ impl GroupState {
             }
             let new: Vec<String> = new.into_iter().map(str::to_owned).collect();
             entered.push((id, new));
+            has_subscriber |= session.subscription.is_some();
             replay_bytes += self.replay_bytes(session, &join.rooms, join.replay.as_ref());
         }
         let added = entered.iter().map(|(_, new)| new.len()).sum::<usize>();
-        let room_bytes = footprint::join(&join.rooms, added) * u64::from(added > 0);
+        let sets = self.room_sets(ids.len(), has_subscriber);
+        let room_bytes = footprint::join(&join.rooms, sets, added) * u64::from(added > 0);
         // A join of many sessions is large in any case, so one session stands for all.
         if let Some(first) = ids.first().and_then(|id| self.session_by_id(id)) {
             let growth = Growth::Sessions(room_bytes + replay_bytes);

@@ -259,3 +259,35 @@ proptest! {
         groups.flood(EVENT_FLOODS[0].1, CAPACITY + excess);
     }
 }
+
+#[test]
+fn one_large_join_in_each_group_leaves_memory_for_new_clients() {
+    let shape = Shape {
+        groups: 4,
+        customers: 4,
+        burst: 1,
+        is_delayed: false,
+    };
+    // A second member and a durable subscriber each add a set to every room.
+    for (members, name) in [(1, ""), (2, ""), (1, "name=n{n}"), (2, "name=n{n}")] {
+        let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
+        for customer in (1..=4).cycle().take(4 * members) {
+            groups.apply(customer, &format!("connect s1 {{ns}} {name}"));
+        }
+        // The sizes fall, so the first join that is accepted is about the largest that fits.
+        for count in (1..=100).rev() {
+            groups.settle();
+            let rooms = Vec::from_iter((0..10 * count).map(|room| format!("{{n}}-{room}")));
+            let join = format!("sockets-join {{ns}} {}", rooms.join(" "));
+            (1..=4).for_each(|customer| drop(groups.apply(customer, &join)));
+        }
+        // Sessions get seven eighths of the capacity, and three sixteenths of that are reserved.
+        let (bytes, unreserved) = (groups.bytes().sessions, CAPACITY / 8 * 7 / 16 * 13);
+        assert!(
+            (CAPACITY / 2..=unreserved).contains(&bytes),
+            "{bytes} with {members} {name}"
+        );
+        groups.settle();
+        assert_eq!(groups.apply(0, "connect s1 {ns}"), [OpResult::Done]);
+    }
+}
