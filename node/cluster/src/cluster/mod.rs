@@ -271,8 +271,9 @@ impl Cluster {
 
     /// Reserves a slot for a stream consumer; `None` at the limit.
     pub fn reserve_stream_slot(&self, namespace: &str) -> Option<Permit<NamespaceKey>> {
-        self.stream_slots
-            .try_reserve(&NamespaceKey::new(namespace), 1)
+        let (pool, slots) = (&self.memory().connections, &self.stream_slots);
+        let free = limits::further_followers(pool.free(), pool.capacity()).min(slots.free());
+        slots.try_reserve_measured(free, &NamespaceKey::new(namespace), 1)
     }
 
     /// The packet encoding that this node's clients use.

@@ -12,6 +12,7 @@ use roomcast_proto::command::{DeleteEvent, Offset, Publish, op::Kind};
 use roomcast_raft::{Config, PeerAddress, Timings};
 use roomcast_state::FEATURE_LEVEL;
 use roomcast_testkit::wait::until;
+use roomcast_types::limits;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -127,4 +128,23 @@ async fn a_deleted_event_and_its_duplicate_leave_all_disks_of_a_quiet_cluster() 
     let is_erased = || (count("secret text"), count("public text")) == (0, 3);
     until("only the other event is stored", is_erased).await;
     join_all(nodes.iter().map(|node| node.consensus().shutdown())).await;
+}
+
+#[tokio::test]
+async fn event_streams_leave_connections_for_the_clients_of_a_quiet_customer() {
+    let root = tempfile::tempdir().unwrap();
+    let node = start_nodes(root.path(), 1).await.remove(0);
+    node.set_memory_limit(128 << 20);
+    let pool = &node.memory().connections;
+    let _clients = pool.charge("/busy", pool.capacity() / 5 * 4);
+    let follow = |namespace: String| {
+        let slot = node.reserve_stream_slot(&namespace)?;
+        let bytes = limits::API_CONNECTION_BYTES + limits::TLS_CONNECTION_BYTES;
+        Some((slot, pool.charge("API connections", bytes)))
+    };
+    let busy = Vec::from_iter((0..300).map_while(|_| follow("/busy".to_owned())));
+    let others = Vec::from_iter((0..300).map_while(|number| follow(format!("/{number}"))));
+    assert!(busy.len() > 20 && others.len() > 20);
+    assert!(pool.free() >= pool.capacity() / 16);
+    node.consensus().shutdown().await;
 }

@@ -29,12 +29,22 @@ pub const PRESENCE_SUBSCRIBER_BYTES: usize = 1024;
 /// The memory of one member of a watched room in a half-full tree, without its contents.
 pub const PRESENCE_MEMBER_BYTES: usize = 224;
 
-/// The stream consumers of all namespaces on a node whose pool `connections` has this size. Each
-/// can hold an API connection, and those connections must leave most of the pool to clients.
+/// A stream consumer can hold an API connection of its own.
+const FOLLOWER_BYTES: usize = super::API_CONNECTION_BYTES + super::TLS_CONNECTION_BYTES;
+
+/// The stream consumers of all namespaces on a node whose pool `connections` has this size. Their
+/// connections must leave most of the pool to clients.
 #[must_use]
 pub fn followers_per_node(connections_bytes: usize) -> usize {
-    let each = super::API_CONNECTION_BYTES + super::TLS_CONNECTION_BYTES;
-    (connections_bytes / 8 * 3 / each).min(FOLLOWERS_PER_NODE_MAX)
+    (connections_bytes / 8 * 3 / FOLLOWER_BYTES).min(FOLLOWERS_PER_NODE_MAX)
+}
+
+/// The further stream consumers that namespaces share while `free` bytes of the pool `connections`
+/// are left. They leave half of the pool's reserve to clients.
+#[must_use]
+pub fn further_followers(free: usize, capacity: usize) -> usize {
+    let spare = free.saturating_sub(capacity / super::CONNECTIONS_RESERVE_DIVISOR / 2);
+    (spare / FOLLOWER_BYTES).div_ceil(super::connection_share_divisor(free, capacity))
 }
 
 /// The presence rooms of all namespaces on a node with this `memory-limit`.
