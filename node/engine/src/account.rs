@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use roomcast_platform::admission::RunningWork;
 use roomcast_platform::limiter::User;
-use roomcast_platform::memory::{Memory, Pace, Reservation, UploadGrant};
+use roomcast_platform::memory::{Memory, Pace, Reservation, UploadGrant, UploadRejected};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 
@@ -153,7 +153,15 @@ impl Account {
 
     /// Records that `received` of at most `expected` bytes have arrived. Waits for memory when the
     /// upload outgrows its allowance. After a cancellation, repeat the call or release the part.
-    pub async fn receive(&self, part: UploadPart, received: usize, expected: usize) {
+    ///
+    /// # Errors
+    /// The node has no memory for the wait. Close the session.
+    pub async fn receive(
+        &self,
+        part: UploadPart,
+        received: usize,
+        expected: usize,
+    ) -> Result<(), UploadRejected> {
         let progress = Progress {
             received,
             expected,
@@ -161,7 +169,7 @@ impl Account {
         };
         let (received, bytes) = loop {
             match self.record(part, progress) {
-                Need::Nothing => return,
+                Need::Nothing => return Ok(()),
                 Need::Growth => Box::pin(sleep(limits::READ_PAUSE_MIN)).await,
                 Need::Reservation { received, expected } => break (received, expected),
             }
@@ -175,10 +183,11 @@ impl Account {
             state.has_waited |= state.is_waiting;
             polled
         })
-        .await;
+        .await?;
         if let Some(upload) = &mut self.state.lock().upload {
             upload.granted = Some(grant);
         }
+        Ok(())
     }
 
     fn record(&self, part: UploadPart, progress: Progress) -> Need {

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use roomcast_platform::memory::UploadRejected;
 use roomcast_proto::websocket::FrameError;
 
 use super::close::CloseReason;
@@ -41,6 +42,12 @@ impl From<FrameError> for TransportError {
     }
 }
 
+impl From<UploadRejected> for TransportError {
+    fn from(_: UploadRejected) -> Self {
+        Self::Io(io::ErrorKind::OutOfMemory.into())
+    }
+}
+
 impl TransportError {
     /// The label for the protocol error metric, if the client is at fault.
     pub(crate) const fn error_label(&self) -> Option<&'static str> {
@@ -58,6 +65,9 @@ impl TransportError {
         match self {
             Self::ClosedByPeer => CloseReason::ClientClosed,
             Self::Ended => CloseReason::TransportClosed,
+            Self::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => {
+                CloseReason::Overloaded
+            }
             Self::Io(_) => CloseReason::TransportError,
             Self::NotUtf8 => CloseReason::NotUtf8,
             Self::Protocol(_) | Self::Packet(_) => CloseReason::ParseError,

@@ -177,7 +177,7 @@ async fn post(
             metrics::protocol_errors("too_large").increment(1);
             Ok(empty(StatusCode::PAYLOAD_TOO_LARGE))
         }
-        // The connection is gone, so this response is never read.
+        // Dropping the upload closes the session.
         Err(ReceiveError::Aborted) => Ok(empty(StatusCode::BAD_REQUEST)),
     }
 }
@@ -231,7 +231,7 @@ fn handled(outcome: Result<(), RequestError>) -> Result<Response<Body>, RequestR
 enum ReceiveError {
     /// The body exceeds the maximum payload size.
     TooLarge,
-    /// The connection ended or failed.
+    /// The connection ended or failed, or the node has no memory for the body.
     Aborted,
 }
 
@@ -255,9 +255,8 @@ impl Payer<'_> {
         match self {
             _ if received < limits::UPLOAD_ALLOWANCE_BYTES => {}
             Self::Session(account) => {
-                account
-                    .receive(UploadPart::Message, received, expected)
-                    .await
+                let receiving = account.receive(UploadPart::Message, received, expected);
+                receiving.await.map_err(|_| ReceiveError::Aborted)?;
             }
             Self::Forwarder(..) if received == expected => {}
             Self::Forwarder(memory, address, granted) => {
@@ -265,7 +264,8 @@ impl Payer<'_> {
                     Some(grant) => grant,
                     None => {
                         let (owner, user) = ("forwarded requests", user_at(*address));
-                        granted.insert(memory.reserve_upload(owner, user, received, expected).await)
+                        let grant = memory.reserve_upload(owner, user, received, expected).await;
+                        granted.insert(grant.map_err(|_| ReceiveError::Aborted)?)
                     }
                 };
                 grant.pace.advance_to(received);

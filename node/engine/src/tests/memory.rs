@@ -1,7 +1,7 @@
 //! Tests that the buffers of all sessions stay within the node's pools.
 
 use roomcast_platform::limiter::User;
-use roomcast_platform::memory::{Pool, Reservation};
+use roomcast_platform::memory::{Backstop, Pool, Reservation};
 use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 
@@ -114,9 +114,20 @@ async fn a_stalled_upload_ends_when_its_user_needs_the_share_for_another_connect
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_upload_that_cannot_wait_near_the_memory_limit_closes_its_connection() {
+    let mut rig = rig().await;
+    let memory = rig.engine.memory();
+    let _others = fill(&memory.requests);
+    Backstop::new(memory).adjust(120 << 20, 128 << 20);
+    rig.send(&masked(0x82, &[7; 90_000])[..20_000]).await;
+    assert_eq!(rig.session.closed().await, CloseReason::Overloaded);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_attachment_does_not_enlarge_its_reservation_in_a_full_pool() {
     let account = Account::new(Memory::unlimited());
-    account.receive(UploadPart::Packet, 9_000, 9_000).await;
+    let packet = account.receive(UploadPart::Packet, 9_000, 9_000);
+    packet.await.unwrap();
     let _others = fill(&account.memory().requests);
     let attachment = account.receive(UploadPart::Message, 9_000, 1_000_000);
     assert!(timeout(seconds(5), attachment).await.is_err());

@@ -100,9 +100,10 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
         let (received, expected) = self.decoder.progress();
         let received = received.max(limits::UPLOAD_ALLOWANCE_BYTES);
         self.upload = Upload::Arriving;
-        account
-            .receive(UploadPart::Message, received, expected)
-            .await;
+        let receiving = account.receive(UploadPart::Message, received, expected);
+        if let Err(rejected) = receiving.await {
+            return Some(Err(rejected.into()));
+        }
         match self.deflated.take() {
             Some(deflated) => self.packet(deflated.0, deflated.1, account),
             None => self.fill().await.err().map(Err),

@@ -208,7 +208,7 @@ limits! {
             counts: "Event streams",
             capacity: Derived(
                 followers_per_node,
-                "512, or of fewer if `connections` has less than 70 MiB",
+                "512, or of fewer if `connections` has less than 70 MiB or is nearly full",
             ),
             fairness: FairUpTo(FOLLOWERS_MAX),
             action: "`overloaded`", file: "src/socketio/rooms/follow.rs",
@@ -271,6 +271,14 @@ limits! {
             capacity: MemoryParts(2), fairness: Fair,
             action: "A client waits, and an API caller gets `overloaded`",
             file: "src/api/http/admission.rs",
+        }
+        PAUSED_UPLOADS: str {
+            name: "paused_uploads", metric: Overloads,
+            counts: "The buffers of clients that wait for `requests`",
+            capacity: Derived(|bytes| bytes, "the free memory below seven eighths of the limit"),
+            fairness: Fair,
+            action: "The connection closes, and the client resumes",
+            file: "platform/src/memory/upload.rs",
         }
         BACKEND_EVENTS: str {
             name: "requests", metric: Overloads,

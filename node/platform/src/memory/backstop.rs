@@ -42,6 +42,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 pub struct Backstop {
     /// Each pool, its reservation, and the divisor from which that grows.
     pools: [(Arc<Pool>, Reservation, u64); 5],
+    /// It may grow until the backstop would begin to reject connections.
+    paused_uploads: Arc<Pool>,
 }
 
 impl Backstop {
@@ -57,6 +59,7 @@ impl Backstop {
         };
         Self {
             pools: memory.pools().map(reserve),
+            paused_uploads: Arc::clone(&memory.paused_uploads),
         }
     }
 
@@ -72,6 +75,9 @@ impl Backstop {
             let unused = pool.capacity().saturating_sub(kept);
             reservation.resize((unused as f64 * pressure) as usize);
         }
+        let spare = free.saturating_sub(limit / CONNECTIONS_BEGIN_DIVISOR);
+        let paused = &self.paused_uploads;
+        paused.resize_from(paused.used().saturating_add(spare as usize));
         let seconds = free.saturating_sub(limit / BEGIN_DIVISOR) as f64 / GROWTH_BYTES_PER_SECOND;
         Duration::from_secs_f64(seconds.min(PAUSE_MAX.as_secs_f64())).max(PAUSE_MIN)
     }

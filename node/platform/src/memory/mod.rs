@@ -24,6 +24,8 @@
 //! - **An upload reserves its whole size at once**, on behalf of the namespace that last admitted
 //!   its client. Half-received uploads therefore cannot deadlock.
 //! - **A user's uploads hold at most an eighth of `requests`**, or one larger message.
+//! - **An upload waits only if the measured free memory covers its connection's buffers.**
+//!   Otherwise the connection closes, and the client resumes.
 //! - **A frame counts once**, however many outboxes share it.
 //! - **A backlog grows only while half of `deliveries` is free.** The other half is for clients
 //!   that keep up. If the pool is full, a replay borrows from `requests`, one event at a time.
@@ -61,7 +63,7 @@ pub use backstop::Backstop;
 use bytes::Bytes;
 use roomcast_types::limits;
 pub use transfer::{Pace, download};
-pub use upload::UploadGrant;
+pub use upload::{UploadGrant, UploadRejected};
 
 use crate::admission::AdmissionControl;
 use crate::limiter::{Limiter, Permit, User, table};
@@ -115,6 +117,8 @@ pub struct Memory {
     pub webhook_responses: Arc<Pool>,
     /// Large pages of the API's event streams, until their consumers have read them.
     pub stream_pages: Arc<Pool>,
+    /// The buffers of connections whose uploads wait for `requests`. The backstop sets its size.
+    paused_uploads: Arc<Pool>,
     /// Each user's part of `requests` for uploads.
     uploads: Arc<Limiter<User>>,
     /// Decides when new work may begin to use the pools.
@@ -154,6 +158,8 @@ impl Memory {
             backend_events: requests.derive(&table::BACKEND_EVENTS),
             webhook_responses: requests.derive(&table::WEBHOOK_RESPONSES),
             stream_pages: reads.derive(&table::STREAM_PAGES),
+            // Parts outside a node have no backstop, and no limit.
+            paused_uploads: table::PAUSED_UPLOADS.limiter_from(usize::MAX),
             uploads: table::UPLOADS_PER_USER.limiter(),
             requests,
             writes,
@@ -253,6 +259,7 @@ impl Memory {
             &self.backend_events,
             &self.webhook_responses,
             &self.stream_pages,
+            &self.paused_uploads,
         ];
         self.pools().into_iter().chain(secondary)
     }

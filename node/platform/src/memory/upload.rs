@@ -3,8 +3,16 @@
 //! An upload reserves its announced size, and keeps it for seconds if it stalls. Two rules keep
 //! that from delaying other users. A user holds at most an eighth of the pool, or one upload.
 //! Uploads that a healthy connection transfers at once do not queue behind larger ones.
+//!
+//! A connection that waits holds what it has read so far. All connections can begin an upload at
+//! once, so only as many may wait as the process's free memory covers.
 
-use roomcast_types::limits::{BURST_BYTES, UPLOAD_UNITS, UPLOAD_UNITS_PER_USER};
+use std::pin::pin;
+
+use futures_util::FutureExt;
+use roomcast_types::limits::{
+    BURST_BYTES, PAUSED_UPLOAD_BYTES, UPLOAD_UNITS, UPLOAD_UNITS_PER_USER,
+};
 
 use super::{Memory, Pace, Reservation};
 use crate::limiter::{Permit, User};
@@ -23,10 +31,33 @@ pub struct UploadGrant {
     share: Option<Permit<User>>,
 }
 
+/// The node has no memory for an upload, or for the buffers that would wait with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct UploadRejected;
+
 impl Memory {
     /// Waits for the memory of an upload, of which `received` of at most `expected` bytes have
     /// arrived. `owner` is usually a namespace. Cancel safe.
+    ///
+    /// # Errors
+    /// The upload would have to wait, and there is no memory for that. Close its connection.
     pub async fn reserve_upload(
+        &self,
+        owner: &str,
+        user: Option<User>,
+        received: usize,
+        expected: usize,
+    ) -> Result<UploadGrant, UploadRejected> {
+        let mut granting = pin!(self.grant_upload(owner, user, received, expected));
+        if let Some(grant) = granting.as_mut().now_or_never() {
+            return Ok(grant);
+        }
+        let paused = self.paused_uploads.try_reserve(owner, PAUSED_UPLOAD_BYTES);
+        let _paused = paused.ok_or(UploadRejected)?;
+        Ok(granting.await)
+    }
+
+    async fn grant_upload(
         &self,
         owner: &str,
         user: Option<User>,
@@ -71,9 +102,8 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt;
-
     use super::*;
+    use crate::memory::Backstop;
 
     const LARGE: usize = 1_000_000;
 
@@ -84,7 +114,7 @@ mod tests {
     ) -> (Vec<UploadGrant>, Vec<impl Future<Output = UploadGrant>>) {
         let (mut granted, mut waiting) = (Vec::new(), Vec::new());
         for user in users {
-            let mut upload = Box::pin(memory.reserve_upload("/a", Some(User(user)), 0, LARGE));
+            let mut upload = Box::pin(memory.grant_upload("/a", Some(User(user)), 0, LARGE));
             match (&mut upload).now_or_never() {
                 Some(grant) => granted.push(grant),
                 None => waiting.push(upload),
@@ -106,11 +136,34 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn uploads_wait_only_while_the_free_memory_covers_their_buffers() {
+        const LIMIT: u64 = 256 << 20;
+        let memory = Memory::new(LIMIT, false);
+        let _full = memory.requests.charge("/a", memory.requests.capacity());
+        let (mut backstop, mut waiting) = (Backstop::new(&memory), Vec::new());
+        let resident = |waiting: usize| LIMIT / 2 + (waiting * PAUSED_UPLOAD_BYTES) as u64;
+        for number in 0..6_000 {
+            if number % 1_000 == 0 {
+                backstop.adjust(resident(waiting.len()), LIMIT);
+            }
+            let mut upload = Box::pin(memory.reserve_upload("/a", None, 0, LARGE));
+            if (&mut upload).now_or_never().is_none() {
+                waiting.push(upload);
+            }
+        }
+        assert!((LIMIT / 4 * 3..LIMIT / 8 * 7).contains(&resident(waiting.len())));
+        let quiet = memory.reserve_upload("/b", None, 0, LARGE).now_or_never();
+        assert!(quiet.is_none(), "another namespace's upload may wait");
+        drop(waiting);
+        assert_eq!(memory.paused_uploads.used(), 0);
+    }
+
+    #[tokio::test]
     async fn the_large_uploads_of_many_users_delay_no_medium_upload() {
         let memory = Memory::new(512 << 20, true);
         let (_stalled, waiting) = start(&memory, 0..200);
         assert!(!waiting.is_empty());
-        let medium = memory.reserve_upload("/a", Some(User(200)), 0, 20_000);
+        let medium = memory.grant_upload("/a", Some(User(200)), 0, 20_000);
         assert!(medium.now_or_never().is_some());
     }
 
@@ -119,7 +172,7 @@ mod tests {
         let memory = Memory::new(128 << 20, true);
         let upload = |owner: usize, bytes| {
             let owner = format!("/{owner}");
-            memory.reserve_upload(&owner, None, 0, bytes).now_or_never()
+            memory.grant_upload(&owner, None, 0, bytes).now_or_never()
         };
         let _stalled = Vec::from_iter((0..20).map(|owner| upload(owner, LARGE)));
         assert_eq!(memory.requests.free(), 0);

@@ -250,11 +250,9 @@ impl Handler for ClientConnection {
             } else {
                 bytes
             };
-            self.session
-                .account()
-                .receive(UploadPart::Packet, bytes, expected)
-                .await;
-            return Ok(());
+            let account = self.session.account();
+            let received = account.receive(UploadPart::Packet, bytes, expected).await;
+            return received.map_err(|_| CloseReason::Overloaded);
         }
         if was_pending {
             self.session.account().complete(UploadPart::Packet);

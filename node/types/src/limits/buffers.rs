@@ -28,6 +28,9 @@ pub const QUEUE_ITEM_BYTES: usize = 192;
 pub const QUEUE_ALLOWANCE_BYTES: usize = 2 * 1024;
 /// Bytes of a message or a request that arrive without a reservation. A small one thus never waits.
 pub const UPLOAD_ALLOWANCE_BYTES: usize = 8 * 1024;
+/// What a connection holds while its upload waits for memory: an encrypted TLS record, a decrypted
+/// one, and the beginning of the message.
+pub const PAUSED_UPLOAD_BYTES: usize = 52 * 1024;
 /// What the text of a connect's `auth`, and its tree, may each take without a reservation. The
 /// largest token fits, and so do about 200 named rooms.
 pub const AUTH_ALLOWANCE_BYTES: usize = 17 * 1024;
