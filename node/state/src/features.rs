@@ -61,6 +61,8 @@ pub enum Feature {
     /// Members respond to one query for all watched rooms of a gateway, and to one for all of its
     /// idle streams.
     SharedReads,
+    /// An update for a thin gateway can refer to a name that it has already spelled out.
+    SharedTexts,
 }
 
 impl Feature {
@@ -83,7 +85,10 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
-            Self::TimersAfterEpoch | Self::MemoryBudgets | Self::SharedReads => 10,
+            Self::TimersAfterEpoch
+            | Self::MemoryBudgets
+            | Self::SharedReads
+            | Self::SharedTexts => 10,
         }
     }
 }

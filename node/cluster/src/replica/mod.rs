@@ -496,15 +496,16 @@ impl StateMachine for Replica {
         }
     }
 
-    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
+    async fn apply_effects(&self, encoded: Bytes) -> Result<EffectsApplied, RestoreError> {
         if self.is_always_whole() {
             return Err(RestoreError(
                 "this node needs entries, not effects".to_owned(),
             ));
         }
-        self.make_room(page.len()).await;
+        self.make_room(encoded.len()).await;
         let invalid = |error| RestoreError(format!("a page of effects is invalid: {error}"));
-        let page = Page::decode(&page).map_err(invalid)?;
+        let page = Page::decode(&encoded).map_err(invalid)?;
+        drop(encoded);
         let (through, is_start) = (page.mark.through, page.is_start());
         if !is_start {
             self.become_thin().await?;

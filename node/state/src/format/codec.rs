@@ -1,6 +1,7 @@
 //! A compact, deterministic encoding for snapshots: variable-length integers and length-prefixed
 //! bytes. Decoding never panics and never allocates more than the input can fill.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -42,6 +43,8 @@ pub(crate) struct ValueWriter {
     bytes: Vec<u8>,
     /// If set, written bytes are hashed and then discarded.
     digest: Option<Box<Xxh3>>,
+    /// The number of each text since [`Self::share_texts`], from 1.
+    texts: Option<BTreeMap<Box<str>, usize>>,
 }
 
 impl ValueWriter {
@@ -92,7 +95,19 @@ impl ValueWriter {
     }
 
     pub(crate) fn text(&mut self, value: &str) {
+        if let Some(texts) = &mut self.texts {
+            if let Some(&number) = texts.get(value) {
+                return self.count(number);
+            }
+            texts.insert(value.into(), texts.len() + 1);
+            self.count(0);
+        }
         self.bytes(value.as_bytes());
+    }
+
+    /// From now on, writes a repeated text as its number, and a new one after a zero.
+    pub(crate) fn share_texts(&mut self) {
+        self.texts = Some(BTreeMap::new());
     }
 
     pub(crate) fn position(&mut self, value: Position) {
@@ -139,6 +154,8 @@ pub(crate) struct ValueReader<'a> {
     pub(crate) last_index: u64,
     /// The snapshot's log time. No event or key is later.
     pub(crate) now_us: u64,
+    /// The texts since [`Self::share_texts`].
+    texts: Option<Vec<Arc<str>>>,
 }
 
 impl<'a> ValueReader<'a> {
@@ -148,6 +165,7 @@ impl<'a> ValueReader<'a> {
             format: Format::default(),
             last_index: u64::MAX,
             now_us: u64::MAX,
+            texts: None,
         }
     }
 
@@ -225,9 +243,23 @@ impl<'a> ValueReader<'a> {
     }
 
     pub(crate) fn text(&mut self) -> Result<Arc<str>, SnapshotError> {
-        let text = std::str::from_utf8(self.bytes()?);
-        text.map(Arc::from)
-            .map_err(|_| SnapshotError::Invalid("text"))
+        const INVALID: SnapshotError = SnapshotError::Invalid("text");
+        if self.texts.is_some()
+            && let Some(index) = self.count()?.checked_sub(1)
+        {
+            let known = self.texts.as_ref().and_then(|texts| texts.get(index));
+            return known.cloned().ok_or(INVALID);
+        }
+        let text = Arc::from(std::str::from_utf8(self.bytes()?).map_err(|_| INVALID)?);
+        if let Some(texts) = &mut self.texts {
+            texts.push(Arc::clone(&text));
+        }
+        Ok(text)
+    }
+
+    /// Call this where the writer has called [`ValueWriter::share_texts`].
+    pub(crate) fn share_texts(&mut self) {
+        self.texts = Some(Vec::new());
     }
 
     pub(crate) fn position(&mut self) -> Result<Position, SnapshotError> {

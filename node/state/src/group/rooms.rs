@@ -121,11 +121,9 @@ impl GroupState {
     pub(super) fn mark_server_joined(&mut self, socket: &SocketId, rooms: &[String]) {
         if self.log.has(Feature::Permissions) {
             let session = self.sessions.get_mut(socket);
-            rooms
-                .iter()
-                .for_each(|room| session.mark_server_joined(room));
-            for room in rooms {
-                self.touch(socket, || Touch::Room(room.as_str().into()));
+            let marked = rooms.iter().map(|room| session.mark_server_joined(room));
+            for room in Vec::from_iter(marked.flatten()) {
+                self.touch(socket, || Touch::Room(room));
             }
         }
     }

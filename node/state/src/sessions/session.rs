@@ -330,11 +330,11 @@ impl Session {
         }
     }
 
-    /// Marks an existing membership as made by the server.
-    pub(crate) fn mark_server_joined(&mut self, room: &str) {
-        if let Ok(index) = self.find(room) {
-            self.open[index].by_server = true;
-        }
+    /// Marks an existing membership as made by the server, and returns the room's shared name.
+    pub(crate) fn mark_server_joined(&mut self, room: &str) -> Option<Arc<str>> {
+        let index = self.find(room).ok()?;
+        self.open[index].by_server = true;
+        Some(Arc::clone(&self.open[index].room))
     }
 
     /// Ends a membership. `last_event` is the room's last event, dropped or not. `newest` is the

@@ -747,3 +747,34 @@ fn a_gateway_keeps_the_copy_of_a_departed_session_for_thirty_seconds() {
         }
     }
 }
+
+#[test]
+fn a_join_of_many_sockets_sends_each_name_only_a_few_times() {
+    let entry =
+        |line: &str, ops: &[&str]| Bytes::from(script::command(line, ops).unwrap().encode_to_vec());
+    let (sockets, name_bytes) = (100, 100);
+    let connects =
+        Vec::from_iter((1..=sockets).map(|number| format!("connect s{number} pid=p{number} /")));
+    let rooms = Vec::from_iter((0..50).map(|number| format!("{number:0name_bytes$}")));
+    let join = format!("sockets-join / {}", rooms.join(" "));
+    let page_bytes = [9, 10].map(|level| {
+        let log = [
+            entry(&format!("found epoch=7 level={level} +5000"), &[]),
+            entry("register 10 node=1 address=h:1", &[]),
+            entry(
+                "batch 10 1",
+                &Vec::from_iter(connects.iter().map(String::as_str)),
+            ),
+            entry("batch 10 2", &[&join]),
+        ];
+        compare(&log, 1, 0);
+        let mut replica = Replica::default();
+        log.iter().for_each(|entry| drop(replica.apply(entry)));
+        replica.page(1, 3).expect("no gap").len() / sockets / rooms.len()
+    });
+    // A gateway of level 9 needs every name in full.
+    assert!(
+        page_bytes[0] > 2 * name_bytes && page_bytes[1] < 16,
+        "{page_bytes:?}"
+    );
+}

@@ -16,11 +16,15 @@ use super::journal::{Journal, Touch};
 use crate::effects::{
     AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Recipients, Verdict,
 };
+use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_enum};
 use crate::group::{AppliedEntry, GroupState};
 
 /// The approximate memory of an update, without its contents.
 pub(super) const UPDATE_BYTES: usize = 192;
+
+/// An update shares its texts after so many joins and leaves. A lone one repeats too little.
+const SHARED_AFTER_CHANGES: usize = 2;
 
 /// The encoded update of one entry for one gateway.
 #[derive(Debug)]
@@ -66,6 +70,9 @@ enum Item {
     RoomCount(Arc<str>, usize),
     /// Whether a client may still acknowledge a request, and what moved sockets have missed.
     Requests(bool, Vec<(Arc<Event>, SocketId)>),
+    /// The later items spell out each text only once. A join of many sockets would otherwise repeat
+    /// every name twice for each of them, on the wire and in the gateway's memory.
+    ShareTexts,
 }
 
 wire_enum! {
@@ -79,6 +86,7 @@ wire_enum! {
         6 => Session(socket, change),
         7 => RoomCount(namespace, count),
         8 => Requests(is_outstanding, missed),
+        9 => ShareTexts,
     }
 }
 
@@ -94,6 +102,8 @@ struct Draft {
     last_op: Option<OpId>,
     sessions: BTreeMap<SocketId, Touched>,
     has_attaches: bool,
+    /// The joins and leaves so far.
+    room_changes: usize,
     missed: Vec<(Arc<Event>, SocketId)>,
     /// The namespaces in which the gateway's sockets may have created rooms.
     namespaces: BTreeSet<Arc<str>>,
@@ -224,8 +234,14 @@ impl Splitter<'_> {
                 rooms,
                 ..
             } => {
+                let may_share = self.state.log.has(Feature::SharedTexts);
                 if let Some(draft) = self.send(*owner, effect) {
                     draft.sessions.entry(*socket).or_default().add_rooms(rooms);
+                    draft.room_changes += 1;
+                    if may_share && draft.room_changes == SHARED_AFTER_CHANGES {
+                        draft.add(&Item::ShareTexts);
+                        draft.items.share_texts();
+                    }
                 }
             }
             Effect::WentAway { socket, owner, .. } | Effect::Ended { socket, owner, .. } => {
@@ -386,6 +402,7 @@ impl EntryEffects {
                     ) => *loss = Some(reason),
                     _ => return Err(SnapshotError::Invalid("a subscriber's loss")),
                 },
+                Item::ShareTexts => from.share_texts(),
                 Item::Session(socket, change) => self.sessions.push((socket, change)),
                 Item::RoomCount(namespace, count) => self.room_counts.push((namespace, count)),
                 Item::Requests(is_outstanding, missed) => {
