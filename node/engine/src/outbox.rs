@@ -38,8 +38,9 @@ const LENT_BYTES_MAX: usize = 64 * 1024;
 
 /// The number of checks within the stall deadline.
 pub(crate) const STALL_CHECKS: i16 = 3;
-/// The owner of the memory that replays borrow from `requests`.
-pub(crate) const REPLAYS: &str = "replays";
+/// The owners of the memory that replays borrow from `requests`. An event that a healthy connection
+/// takes at once does not queue behind larger ones, each of which may stall for seconds.
+pub(crate) const REPLAYS: [&str; 2] = ["replays of medium events", "replays"];
 
 /// A connection that a batch writer can write to from outside the session task.
 pub(crate) trait SharedWriter: Send + Sync {
@@ -245,7 +246,8 @@ impl Outbox {
         let is_starved = bytes > 0 && std::mem::take(&mut self.state.lock().is_starved);
         is_starved.then_some(async move {
             let pool = &self.account.memory().requests;
-            let credit = pool.reserve(REPLAYS, bytes).await;
+            let owner = REPLAYS[usize::from(bytes > limits::BURST_BYTES)];
+            let credit = pool.reserve(owner, bytes).await;
             let mut state = self.state.lock();
             state.credit = (!state.closed).then(|| Box::new(credit));
         })

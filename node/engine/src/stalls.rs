@@ -22,7 +22,8 @@ impl Engine {
             sleep(limits::STALL_DEADLINE / STALL_CHECKS as u32).await;
             let memory = self.memory();
             let are_uploads_due = memory.are_uploads_contended();
-            let is_loan_due = memory.requests.is_scarce() && memory.requests.held_by(REPLAYS) > 0;
+            let has_borrowed = |owner: &str| memory.requests.held_by(owner) > 0;
+            let is_loan_due = memory.requests.is_scarce() && REPLAYS.into_iter().any(has_borrowed);
             let readers_max = match is_loan_due || memory.deliveries.is_scarce() {
                 true => 0,
                 false => memory.connections.free() / KERNEL_BYTES,

@@ -148,3 +148,23 @@ async fn a_ping_overtakes_a_polling_response_that_waits_for_memory() {
     drop(others);
     assert_eq!(polling.get(String::new()).await.unwrap().len(), 90_001);
 }
+
+#[test]
+fn a_medium_event_does_not_wait_behind_large_replays_in_a_full_pool() {
+    let memory = Memory::new(128 << 20, true);
+    let _others = fill(&memory.deliveries);
+    let outboxes =
+        Vec::from_iter((0..50).map(|_| Outbox::new(small().outbox, Arc::clone(&memory))));
+    let mut waiting = Vec::new();
+    let mut borrows_at_once = |number: usize, bytes: usize| {
+        let outbox = &outboxes[number];
+        assert_eq!(outbox.try_push(&frame(bytes)), Err(PushError::Full));
+        let mut credit = Box::pin(outbox.credit(bytes).expect("the outbox is starved"));
+        let is_granted = futures_util::FutureExt::now_or_never(&mut credit).is_some();
+        waiting.push(credit);
+        is_granted
+    };
+    let large = Vec::from_iter((1..50).map(|number| borrows_at_once(number, 700_000)));
+    assert!(large[0] && !large[48]);
+    assert!(borrows_at_once(0, 40_000));
+}
