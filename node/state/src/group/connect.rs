@@ -60,9 +60,7 @@ impl GroupState {
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         if !(connect.end_subscriber && replaced.is_some()) {
-            let sets = self.room_sets(1, connect.subscriber.is_some() && !connect.end_subscriber);
-            let growth = Growth::Sessions(footprint::connect(&rooms, sets, &connect.data));
-            self.admit(&connect.namespace, identity, growth)?;
+            self.admit_connect(&connect, &rooms)?;
         }
         let loss = self.subscriber_loss(&connect);
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
@@ -115,6 +113,13 @@ impl GroupState {
             rooms,
         });
         Ok(OpResult::Done)
+    }
+
+    /// Rejects a new session in these rooms if there is no memory for it.
+    fn admit_connect(&self, connect: &command::Connect, rooms: &[&str]) -> Result<(), Refusal> {
+        let sets = self.room_sets(1, connect.subscriber.is_some() && !connect.end_subscriber);
+        let growth = Growth::Sessions(footprint::connect(rooms, sets, &connect.data));
+        self.admit(&connect.namespace, connect.identity.as_deref(), growth)
     }
 
     fn insert_session(&mut self, session: Session) {
