@@ -39,6 +39,12 @@ fn log_of(steps: &[Step]) -> Vec<Bytes> {
     world.entries.into_iter().map(as_gateway).collect()
 }
 
+/// Encodes an entry that is written as in a transcript.
+fn entry(line: &str, ops: &[&str]) -> Bytes {
+    let command = script::command(line, ops).expect("a known entry");
+    command.encode_to_vec().into()
+}
+
 /// A replica with its log.
 #[derive(Default)]
 struct Replica {
@@ -528,7 +534,7 @@ fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
         ("batch 20 1", &operations),
         ("batch 20 1", &operations),
     ];
-    let log = log.map(|(line, ops)| script::command(line, ops).unwrap().encode_to_vec().into());
+    let log = log.map(|(line, ops)| entry(line, ops));
     compare(&log, 1, 1);
     compare(&log, 2, 1);
 }
@@ -547,7 +553,7 @@ fn a_gateway_follows_its_sessions_through_a_fence_and_a_purge() {
         ("batch 10 2", &["resume p1 /a"]),
         ("batch 20 3", &["fence close /a", "fence purge /a"]),
     ];
-    let log = log.map(|(line, ops)| script::command(line, ops).unwrap().encode_to_vec().into());
+    let log = log.map(|(line, ops)| entry(line, ops));
     compare(&log, 1, 1);
     compare(&log, 2, 1);
 }
@@ -719,8 +725,6 @@ fn fuzz_queries_and_their_responses() {
 
 #[test]
 fn a_gateway_keeps_the_copy_of_a_departed_session_for_thirty_seconds() {
-    let entry =
-        |line: &str, ops: &[&str]| Bytes::from(script::command(line, ops).unwrap().encode_to_vec());
     for departure in [
         entry("detach 10", &[]),
         entry("batch 20 1", &["resume p1 /"]),
@@ -750,8 +754,6 @@ fn a_gateway_keeps_the_copy_of_a_departed_session_for_thirty_seconds() {
 
 #[test]
 fn a_join_of_many_sockets_sends_each_name_only_a_few_times() {
-    let entry =
-        |line: &str, ops: &[&str]| Bytes::from(script::command(line, ops).unwrap().encode_to_vec());
     let (sockets, name_bytes) = (100, 100);
     let connects =
         Vec::from_iter((1..=sockets).map(|number| format!("connect s{number} pid=p{number} /")));
