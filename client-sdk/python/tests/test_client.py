@@ -179,6 +179,29 @@ async def test_a_subscriber_continues_by_its_name_until_it_is_taken_over(
     assert second.gaps == third.gaps == []
 
 
+async def test_a_restarted_subscriber_skips_nothing_if_its_store_is_one_session_behind(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy, tmp_path: Path
+) -> None:
+    path = tmp_path / "position"
+    options = {"urls": proxy.url, "subscriber": "mail", "store": FileStore(path)}
+    async with Listener(cluster, namespace, **options) as first:
+        await first.join("room")
+        await until(lambda: first._inbox.handled.rooms.get("room") is not None)
+        before_the_events = path.read_text()
+        await publisher.publish("room", "n", 1)
+        await first.expect(1)
+        with proxy.offline():
+            await cluster.end_sessions(namespace)
+            await publisher.publish("room", "n", 2)
+        await first.expect(1, 2)
+    # A process leaves this position behind if it stops while its first handler is slow.
+    path.write_text(before_the_events)
+    async with Listener(cluster, namespace, **options) as second:
+        await publisher.publish("room", "n", 3)
+        await second.expect(1, 2, 3)
+    assert second.room_gaps == []
+
+
 async def test_a_subscribers_handled_loss_is_not_reported_again(namespace: str, tmp_path: Path) -> None:
     with running(tmp_path, 1, "--retention-count=5", "--subscriber-events=5") as node:
         await node.ready()

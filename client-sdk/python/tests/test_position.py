@@ -91,7 +91,7 @@ class Model:
         self.position = Position.decode(self.position.encode("/"), "/")
         if not recovered:
             self.members, self.sent = set(), set()
-            self.position = self.position.with_session("pid")
+            self.position = self.position.with_session("pid", offset(0))
         self.join_pending()
 
 
@@ -130,7 +130,7 @@ def test_a_backfill_does_not_move_a_room_back() -> None:
     position = Position().with_rooms(["a"], None).with_join(["a"], offset(5))
     position = position.with_event(offset(7), None, ["a"]).with_event(offset(2), "r", ["a"])
     assert position.can_replay(offset(1))
-    assert position.with_session("pid").after(["a"]) == offset(7)
+    assert position.with_session("pid", offset(0)).after(["a"]) == offset(7)
 
 
 def test_a_backends_offset_in_a_new_epoch_does_not_hide_the_replay() -> None:
@@ -143,7 +143,7 @@ def test_a_room_that_a_restored_session_still_has_does_not_hide_the_replay_of_an
     position = position.with_request(["a", "b"], "d.1.0").with_join(["a", "b"], None)
     position = position.with_event(offset(5), None, ["a"])
     assert position.wants(offset(3), ["b"])
-    assert position.with_session("pid").after(["a"]) == offset(5)
+    assert position.with_session("pid", offset(0)).after(["a"]) == offset(5)
 
 
 def test_only_a_boundary_is_shortened_to_the_offset_before_it() -> None:

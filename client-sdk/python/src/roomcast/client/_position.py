@@ -190,13 +190,17 @@ class Position:
     def with_bound(self, join: int, offset: str) -> Self:
         return replace(self, bound=Bound(join, offset))
 
-    def with_session(self, pid: str | None, epoch: str | None = None) -> Self:
-        """Starts a new session, in which all rooms are pending."""
+    def with_session(self, pid: str | None, start: str) -> Self:
+        """Starts a new session at the offset `start`. All rooms are pending in it.
+
+        A stored position needs that offset even before the first event. Without it, a subscriber's name
+        recovers any later session, whose joins may have started after the stored rooms.
+        """
         rooms = {
             name: room and Room(room.start, room.through, room.after or room.through)
             for name, room in self._current_rooms().items()
         }
-        return type(self)(pid=pid, epoch=epoch, rooms=rooms, pending=frozenset(rooms), early=self.early)
+        return type(self)(pid, start, rooms, frozenset(rooms), early=self.early, epoch=epoch_of(start))
 
     def with_repeats(self, epoch: str) -> Self:
         """Continues a session that may lack the client's joins and leaves, so that they are repeated."""

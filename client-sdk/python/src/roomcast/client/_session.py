@@ -64,6 +64,8 @@ class Session:
         self._has_sent_connect = False
         # The rooms that the current connection has named in its connect.
         self._named: list[str] = []
+        # The client's offset before the first event of the current connection.
+        self._first_offset: str | None = None
         self._ready: Connection | None = None
         self._has_session = asyncio.Event()
         self._token_expiring = asyncio.Event()
@@ -83,7 +85,7 @@ class Session:
             if (url := next(urls)) in retry_at:
                 await asyncio.sleep(retry_at.pop(url) - time.monotonic())
             connection = Connection(self._transport, self._receive)
-            start, resume = time.monotonic(), self._inbox.received.resume
+            start = time.monotonic()
             try:
                 await _first(self._serve(connection, url), connection.ended.wait())
                 self.last_failure = f"{url}: the connection was lost"
@@ -105,7 +107,8 @@ class Session:
                     self._inbox.stop()
                 return connection.error
             _logger.log(logging.INFO if connection is self._ready else logging.WARNING, self.last_failure)
-            was_useful = time.monotonic() - start > STABLE_S or self._inbox.received.resume != resume
+            has_events = self._inbox.received.resume != self._first_offset
+            was_useful = time.monotonic() - start > STABLE_S or has_events
             if connection is self._ready and was_useful:
                 delays = _retry.delays()
             await asyncio.sleep(next(delays))
@@ -188,6 +191,7 @@ class Session:
                         self._inbox.advance(self._inbox.received.with_bound(join, offset))
 
     def _handled_offset(self) -> str | None:
+        """An `ack` of a session's first offset confirms a subscriber's loss, so it must follow the gap."""
         handled = self._inbox.handled
         return handled.resume if handled.pid == self._inbox.received.pid else None
 
@@ -229,7 +233,7 @@ class Session:
         if not position.pid or session["pid"] != position.pid:
             is_lost = reason or position.pid or self.id
             gap = Gap(reason or "unknown") if is_lost else None
-            self._inbox.advance(position.with_session(session["pid"], epoch), gap)
+            self._inbox.advance(position.with_session(session["pid"], start), gap)
         elif not session["recovered"]:
             # The node repeats a subscriber's loss, although the session that replaced it continues.
             self._inbox.advance(position.with_repeats(epoch), Gap(reason or "unknown"))
@@ -240,9 +244,10 @@ class Session:
             self._rooms.keep_only(set(session["rooms"]))
         if is_offset(offset := session.get("offset")):
             self._rooms.started_in(sorted(set(self._named).intersection(session["rooms"])), offset)
-        if reason in ("limit", "dropped") and not self._inbox.received.resume:
-            # An `ack` of this offset confirms the loss. It is sent only after the gap is handled.
+        if not self._inbox.received.resume:
+            # Version 0.3.0 stored no offset before the first event.
             self._inbox.advance(replace(self._inbox.received, resume=start))
+        self._first_offset = self._inbox.received.resume
         self.id = session["id"]
         self._has_session.set()
 
