@@ -200,7 +200,14 @@ class Position:
             name: room and Room(room.start, room.through, room.after or room.through)
             for name, room in self._current_rooms().items()
         }
-        return type(self)(pid, start, rooms, frozenset(rooms), early=self.early, epoch=epoch_of(start))
+        return type(self)(
+            pid=pid,
+            resume=start,
+            epoch=epoch_of(start),
+            rooms=rooms,
+            pending=frozenset(rooms),
+            early=self.early,
+        )
 
     def with_repeats(self, epoch: str) -> Self:
         """Continues a session that may lack the client's joins and leaves, so that they are repeated."""
