@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use roomcast_proto::socketio::args::RESERVED_EVENT_NAMES;
 pub(crate) use roomcast_proto::socketio::tree::read_unbounded as read;
-use roomcast_proto::socketio::{Limits, Namespace, encode};
+use roomcast_proto::socketio::{Limits, Namespace, encode, tree};
 use serde_json::{Map, Value};
 
 use crate::error::EmitError;
@@ -15,6 +15,7 @@ use crate::state::ResumeReport;
 pub(crate) fn limits(attachments_max: usize) -> Limits {
     Limits {
         attachments_max,
+        json_depth_max: tree::CLIENT_DEPTH_MAX,
         ..Limits::CLIENT
     }
 }

@@ -24,8 +24,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "damaged disks may have lost the last writes before the nodes stopped: readers see no gap"
-          description: "check the disks, and repeat the last writes that are missing; restart the node to clear this alert; see docs/guides/disks.md#damaged-files"
+          summary: "damaged disks may have lost the last writes before the nodes stopped: readers are told of a gap"
+          description: "check the disks, and repeat the last writes that are missing; this alert ends after 24 hours; see docs/guides/disks.md#damaged-files"
       - alert: RoomcastOtherClusterIsOlder
         expr: "roomcast_other_cluster > 1"
         for: 1m

@@ -77,6 +77,12 @@ impl SocketCore {
                 }
                 self.readable.wake();
             }
+            // The API can publish these names too. Only the node's own events have no offset.
+            "roomcast:disconnect" | "roomcast:reconnect"
+                if state.has_meta && args[args.len() - 1]["offset"].is_string() =>
+            {
+                return false;
+            }
             "roomcast:disconnect" => {
                 state.server_reason = match body["reason"].as_str() {
                     Some("taken_over") => DisconnectReason::TakenOver,

@@ -48,7 +48,8 @@ pub struct Gap {
     /// The server's [reason](crate::ResumeReport::reason), `unknown` if the server gave none,
     /// `rooms_changed` if the checkpoint was saved with other rooms, or `removed` if the server had
     /// removed the socket from one of them or a room token was not renewed in time. It is
-    /// `other_identity` if a provider has returned another user.
+    /// `other_identity` if a provider has returned another user, and `undeliverable` if the node
+    /// has skipped one event that this client had failed to receive.
     pub reason: String,
     /// If true, all events of the subscription's rooms are replayed, and only private or
     /// namespace-wide events may be missing. If false, reload your state.

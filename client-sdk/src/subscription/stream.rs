@@ -436,10 +436,12 @@ impl Subscription {
         let meta = entry.has_meta.then(|| event.take_meta()).flatten();
         let offset = entry.mark.as_ref().map(|(_, offset)| &**offset);
         self.checkpoint.on_event(offset, meta.as_ref());
-        // A backend has joined the socket with a starting point that is no longer retained.
-        if event.name == "roomcast:gap" && entry.has_meta {
+        // A backend has joined the socket with a starting point that is no longer retained, or the
+        // node has skipped an event. The API can publish this name too, with an offset.
+        if event.name == "roomcast:gap" && meta.as_ref().is_some_and(|it| it.offset.is_none()) {
+            let reason = event.args.first().and_then(|gap| gap["reason"].as_str());
             let gap = Gap {
-                reason: "dropped".to_owned(),
+                reason: reason.unwrap_or("dropped").to_owned(),
                 rooms_complete: false,
             };
             return Some(Err(gap.into()));

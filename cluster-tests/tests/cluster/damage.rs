@@ -1,6 +1,7 @@
 //! Nodes repair damaged files from each other, and report the damage.
 
 use std::fs::File;
+use std::net::SocketAddr;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -50,16 +51,19 @@ async fn publish(cluster: &Cluster, number: usize) {
     .await;
 }
 
+async fn history(api: SocketAddr) -> Value {
+    let body = eventually(LIMIT, POLL, || async {
+        match http::get(api, "/v1/history?room=r&limit=500").await {
+            Ok(response) if response.status == 200 => Ok(response.body),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    serde_json::from_str(&body.await).unwrap()
+}
+
 async fn assert_whole_history(cluster: &Cluster) {
     for api in cluster.apis() {
-        let body = eventually(LIMIT, POLL, || async {
-            match http::get(api, "/v1/history?room=r&limit=500").await {
-                Ok(response) if response.status == 200 => Ok(response.body),
-                other => Err(format!("{other:?}")),
-            }
-        })
-        .await;
-        let page: Value = serde_json::from_str(&body).unwrap();
+        let page = history(api).await;
         let events = page["events"].as_array().unwrap().iter();
         let texts = Vec::from_iter(events.map(|event| event["args"][0].as_str().unwrap()));
         assert_eq!(texts, Vec::from_iter((0..EVENTS).map(text)));
@@ -159,7 +163,9 @@ async fn erase_log_ends(cluster: &mut Cluster, nodes: &[usize], first: usize) {
 
 #[tokio::test]
 async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
-    let spec = ClusterSpec::new(3).flag("--groups", "1");
+    let spec = ClusterSpec::new(3)
+        .flag("--groups", "1")
+        .flag("--retention-min", "10m");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     erase_log_ends(&mut cluster, &[2], 0).await;
     cluster.restart(2).await.unwrap();
@@ -177,7 +183,7 @@ async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
     })
     .await;
 
-    // The alert's advice restores the event and clears the alert.
+    // The alert's advice restores the event. A restart hides neither the alert nor the gap.
     publish(&cluster, 2).await;
     for node in 0..3 {
         wait_stored(&cluster, node, 2).await;
@@ -186,5 +192,13 @@ async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
     cluster.wait_metric(doubt, is_zero).await.unwrap();
     cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
     let alert = ("roomcast_writes_may_be_lost", &[][..]);
-    cluster.wait_metric(alert, is_zero).await.unwrap();
+    let is_raised = |sums: &[f64]| sums.iter().all(|sum| *sum > 0.0);
+    cluster.wait_metric(alert, is_raised).await.unwrap();
+    for api in cluster.apis() {
+        let page = history(api).await;
+        let events = page["events"].as_array().unwrap().iter();
+        let texts = Vec::from_iter(events.map(|event| event["args"][0].as_str().unwrap()));
+        assert_eq!(texts, [0, 1, 2].map(text));
+        assert_eq!(page["complete"], json!(false));
+    }
 }

@@ -108,6 +108,7 @@ async fn prepare(cluster: &Cluster) -> Away {
         offset: expected.remove(1)[1]["offset"].as_str().unwrap().to_owned(),
     };
     let revoke = api::RevokeRequest {
+        issued_through: None,
         whose: Some(api::revoke_request::Whose::Token(format!(
             "bob {REVOKED_ROOM}"
         ))),

@@ -45,12 +45,15 @@ pub use peers::server_events::{Application, ServerAnswers, ServerEvent};
 pub use propose::completion::{Attach, Attached, Completion, DecidedBy, Opening};
 pub use propose::disconnection::{Disconnection, socket_ref};
 pub use propose::result::{Completed, Joined, OperationError, OperationResult};
+pub use propose::trial::Trial;
 pub use replica::offset;
 pub use replica::remote::{ReadFailure, Wait};
 pub use replica::whole::WholeReplica;
 pub use settings::SETTINGS;
 pub use socket::encoded::connect_response;
 pub use socket::meta::MetaView;
+pub use socket::parser_limits::{Place, is_too_deep, may_exceed_parser};
+pub use socket::trials::{Treatment, is_large};
 pub use socket::unlogged::{Stamped, UnloggedClass};
 pub use socket::{
     ChangedChannels, DisconnectListener, Frozen, Kick, LocalSocket, MARKER_PID_PREFIX,

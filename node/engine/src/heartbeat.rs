@@ -183,6 +183,29 @@ impl Heartbeat {
         HeartbeatAction::Sleep(self.connect_deadline.map_or(due, |by| due.min(by)))
     }
 
+    /// Whether no PONG is awaited, so that [`Self::ping_early`] can succeed.
+    pub(crate) fn is_idle(&self) -> bool {
+        matches!(self.phase, Phase::Idle(_)) && !self.is_reversed
+    }
+
+    /// Brings the next PING forward to now, and returns whether it must be sent. Its PONG keeps the
+    /// regular deadline, so that a slow link has as much time as without the early PING.
+    pub(crate) fn ping_early(&mut self, now: Instant) -> bool {
+        let (Phase::Idle(regular), false) = (self.phase, self.is_reversed) else {
+            return false;
+        };
+        self.was_reading_paused = self.is_reading_paused;
+        // A repeated PING must come before the client's own timeout.
+        let from = if self.is_reading_paused { now } else { regular };
+        self.phase = Phase::AwaitingPong(from.max(now) + self.ping_timeout);
+        true
+    }
+
+    /// The number of PINGs whose PONG has not been read.
+    pub(crate) fn unanswered(&self) -> u32 {
+        self.unanswered
+    }
+
     /// Records how many messages were written before the PING that is being sent.
     pub(crate) fn on_ping_sent(&mut self, written: u64) {
         if self.unanswered == 0 {
@@ -200,7 +223,8 @@ impl Heartbeat {
         };
         // The client's timer runs from the last PING, however long this node left the PONG unread.
         let pinged = deadline.checked_sub(self.ping_timeout);
-        let from = pinged.filter(|_| self.was_reading_paused).unwrap_or(now);
+        let from = pinged.filter(|at| self.was_reading_paused && *at < now);
+        let from = from.unwrap_or(now);
         let next = (from + self.ping_interval).saturating_duration_since(now);
         self.phase = Phase::idle(self.origin, now, next);
         (self.deadline_changed, self.pong_arrived) = (true, true);
@@ -293,6 +317,25 @@ mod tests {
                 HeartbeatAction::Sleep(at(due + 25_000))
             );
         }
+    }
+
+    #[test]
+    fn an_early_ping_keeps_the_regular_deadline_of_its_pong() {
+        let start = Instant::now();
+        let mut beat = heartbeat(start);
+        assert!(beat.ping_early(start + S) && !beat.ping_early(start + S));
+        beat.on_ping_sent(3);
+        assert_eq!(
+            beat.next(start + S, true),
+            HeartbeatAction::Sleep(start + 45 * S)
+        );
+        beat.note_pause();
+        assert_eq!(beat.on_pong(start + 2 * S), Some(3));
+        assert_eq!(
+            beat.next(start + 2 * S, true),
+            HeartbeatAction::Sleep(start + 27 * S)
+        );
+        assert!(!Heartbeat::reversed(start, start, &CONFIG).ping_early(start));
     }
 
     #[test]

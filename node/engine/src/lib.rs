@@ -12,6 +12,7 @@
 //! - `account`: a session's use of the node's memory.
 //! - `stalls`: closes connections that hold scarce memory and make no progress.
 //! - `batch_writer`: batched writes to idle connections.
+//! - `round_trip`: early PINGs, which show that a client is there and has read its messages.
 //! - `rate_limit`: per-session rate limits.
 //! - `session_task`: the task that reads, writes and runs the heartbeat.
 //! - `close`: close reasons and their codes.
@@ -51,6 +52,7 @@ pub mod outbox;
 
 mod batch_writer;
 mod rate_limit;
+mod round_trip;
 mod session_task;
 mod stalls;
 

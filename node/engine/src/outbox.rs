@@ -313,6 +313,25 @@ impl Outbox {
         }
     }
 
+    /// Waits until the messages that were pushed before the call are written.
+    pub(crate) async fn flushed(&self) -> Result<(), Closed> {
+        let pushed = self.pushed();
+        loop {
+            let mut notified = pin!(self.space.notified());
+            notified.as_mut().enable();
+            {
+                let mut state = self.state.lock();
+                if state.closed {
+                    return Err(Closed);
+                } else if state.written >= pushed {
+                    return Ok(());
+                }
+                state.waiting = true;
+            }
+            notified.await;
+        }
+    }
+
     /// Queues the heartbeat's PING ahead of all messages. Returns a lower bound for the messages
     /// written before it. Wakes nothing, because the caller is the session task, which polls its
     /// writer next. Returns `None` if the previous PING is still queued; only one is sent.

@@ -25,6 +25,7 @@ use super::frames::Frames;
 use super::handover::Departure;
 use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError};
 use super::polling::PollingLink;
+use super::round_trip::Pings;
 use super::sid::Sid;
 
 /// A cloneable handle to a session. Dropping it does not close the session.
@@ -38,8 +39,9 @@ struct Shared {
     /// State shared with polling requests. `None` if the session started on WebSocket.
     link: Option<Box<PollingLink>>,
     lifecycle: Mutex<Lifecycle>,
-    /// Notified when the session is fully closed.
-    on_closed: Notify,
+    /// Notified when the session is fully closed, and when a requested PING is confirmed.
+    on_change: Notify,
+    pings: Pings,
     /// Whether the client has connected to a namespace, which cancels the connect timeout.
     in_namespace: AtomicBool,
     /// Set when the node drains. The session closes as soon as the client loses nothing by it.
@@ -91,7 +93,8 @@ impl SessionHandle {
             outbox,
             link: link.map(Box::new),
             lifecycle: Mutex::new(Lifecycle::Open),
-            on_closed: Notify::new(),
+            on_change: Notify::new(),
+            pings: Pings::default(),
             in_namespace: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             is_memory_full: AtomicBool::new(false),
@@ -135,6 +138,41 @@ impl SessionHandle {
             }
         }
         self.0.outbox.space(bytes).await
+    }
+
+    /// Sends a PING after all queued messages, and waits for its PONG. True proves that the client
+    /// has read those messages, and that it has used this connection after the call began.
+    ///
+    /// Returns false if the session closes first, and for Engine.IO 3, whose clients send no PONG.
+    /// The ping timeout bounds the wait.
+    #[doc(hidden)]
+    pub async fn round_trip(&self) -> bool {
+        if self.sid().is_eio3() || self.0.outbox.flushed().await.is_err() {
+            return false;
+        }
+        let number = self.0.pings.request();
+        self.0.outbox.wake_task();
+        loop {
+            let mut notified = pin!(self.0.on_change.notified());
+            notified.as_mut().enable();
+            if self.0.pings.is_confirmed(number) {
+                return true;
+            } else if self.is_closed() {
+                return false;
+            }
+            notified.await;
+        }
+    }
+
+    pub(crate) fn pings(&self) -> &Pings {
+        &self.0.pings
+    }
+
+    /// Records a PONG, after which `unanswered` PINGs remain.
+    pub(crate) fn on_pong(&self, unanswered: u32) {
+        if self.0.pings.on_pong(unanswered) {
+            self.0.on_change.notify_waiters();
+        }
     }
 
     /// The session's use of the node's memory.
@@ -262,7 +300,7 @@ impl SessionHandle {
     /// Waits until the transport is closed and the handler has been notified.
     pub async fn closed(&self) -> CloseReason {
         loop {
-            let mut notified = pin!(self.0.on_closed.notified());
+            let mut notified = pin!(self.0.on_change.notified());
             notified.as_mut().enable();
             let lifecycle = *self.0.lifecycle.lock();
             match lifecycle {
@@ -334,7 +372,7 @@ impl SessionHandle {
     pub(crate) fn finish_close(&self, reason: CloseReason) -> CloseReason {
         let reason = self.begin_close(reason);
         *self.0.lifecycle.lock() = Lifecycle::Closed(reason);
-        self.0.on_closed.notify_waiters();
+        self.0.on_change.notify_waiters();
         reason
     }
 }

@@ -207,14 +207,17 @@ async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> 
         if handle.account().take_has_waited() {
             heartbeat.lock().note_pause();
         }
-        let due = heartbeat
-            .lock()
-            .next(Instant::now(), handle.is_in_namespace());
+        let now = Instant::now();
+        let due = match handle.pings().is_requested() && heartbeat.lock().ping_early(now) {
+            true => HeartbeatAction::Ping,
+            false => heartbeat.lock().next(now, handle.is_in_namespace()),
+        };
         match due {
             HeartbeatAction::Close(reason) => return reason,
             HeartbeatAction::Ping => {
                 if let Some(written) = handle.outbox().push_ping(Arc::clone(&PING)) {
                     heartbeat.lock().on_ping_sent(written);
+                    handle.pings().on_ping();
                 }
             }
             HeartbeatAction::Pong => send_pong(handle),
@@ -222,7 +225,8 @@ async fn run_heartbeat(handle: &SessionHandle, heartbeat: &Mutex<Heartbeat>) -> 
                 timer.as_mut().reset(until);
                 poll_fn(|cx| {
                     handle.outbox().register_task(cx);
-                    if heartbeat.lock().take_deadline_changed() {
+                    let is_requested = handle.pings().is_requested() && heartbeat.lock().is_idle();
+                    if heartbeat.lock().take_deadline_changed() || is_requested {
                         return Poll::Ready(());
                     }
                     timer.as_mut().poll(cx)
@@ -358,7 +362,7 @@ impl<S> Reader<'_, S> {
                 send_pong(handle);
             }
             Packet::Pong(_) if !handle.sid().is_eio3() => {
-                handle_pong(&mut **handler, heartbeat).await?
+                handle_pong(handle, &mut **handler, heartbeat).await?
             }
             // OPEN and UPGRADE have no meaning here. The Node.js server also ignores them.
             Packet::Noop | Packet::Open(_) | Packet::Upgrade => {}
@@ -405,10 +409,12 @@ fn send_pong(handle: &SessionHandle) {
 }
 
 async fn handle_pong(
+    handle: &SessionHandle,
     handler: &mut dyn Handler,
     heartbeat: &Mutex<Heartbeat>,
 ) -> Result<(), CloseReason> {
     let arrived = heartbeat.lock().on_pong(Instant::now());
+    handle.on_pong(heartbeat.lock().unanswered());
     match arrived {
         Some(arrived) => handler.on_arrived(arrived).await,
         None => Ok(()),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::VoteRequest;
+use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge::is_planted;
 use roomcast_wal::Wal;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -29,6 +30,8 @@ use crate::types::{LeaderId, LogId, NO_NODE, Vote, log_id};
 const ADVANCE_EVERY: Duration = Duration::from_secs(60);
 /// How soon the generation is incremented after the log has grown. Earlier copies are then old.
 const ADVANCE_ON_GROWTH_EVERY: Duration = Duration::from_secs(5);
+/// How long the alert about lost writes lasts. Operators of every time zone see it within a day.
+const LOSS_ALERT_DURATION: Duration = Duration::from_secs(24 * 3600);
 
 /// The highest term and the furthest log end that the peers report for a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -108,6 +111,7 @@ async fn track_generation(local: &Arc<LocalNode>) {
     grown.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut ends = log_ends(local);
     loop {
+        show_recent_loss(local);
         tokio::select! {
             () = local.generations.changed.notified() => store(local).await,
             _ = grown.tick() => {
@@ -243,30 +247,32 @@ fn record_rollbacks(
     needs: &mut [Needs],
 ) {
     let generations = &local.generations;
+    let own = (generations.run, wal.has_loss());
     for (group, needs) in local.started().iter().zip(needs) {
-        if let Some(new) = rejoin::new_epoch(disk, generations.run, responses, group.id as usize)
+        if let Some(new) = rejoin::new_epoch(disk, own, responses, group.id as usize)
             && !is_planted("copies-keep-epoch")
         {
             generations.record_rollback(group.id, new);
             needs.term = needs.term.max(group.term()) + 1;
-            if wal.has_loss() {
-                report_possible_loss(group, new.shared_through);
+            if new.loss != 0 {
+                tracing::error!(
+                    group = group.id,
+                    shared_through = new.shared_through,
+                    "the last acknowledged writes may be lost: a voter's recent data is damaged, \
+                     and too few voters have a trusted disk"
+                );
             }
         }
     }
 }
 
-/// Reports a rollback that damage has caused. No node knows what the missing entries contained, so
-/// readers cannot be told of a gap. The metric is a gauge, because a counter would increase before
-/// its first scrape.
-fn report_possible_loss(group: &RaftGroup, shared_through: u64) {
-    tracing::error!(
-        group = group.id,
-        shared_through,
-        "the last acknowledged writes may be lost: this node's recent data is damaged, and \
-         too few voters have a trusted disk"
-    );
-    roomcast_platform::metrics::writes_may_be_lost().set(1.0);
+/// Shows whether a recent rollback may have lost writes. The metric is a gauge, because a counter
+/// would increase before its first scrape.
+fn show_recent_loss(local: &LocalNode) {
+    let age = |at_ms| Duration::from_millis(unix_ms().saturating_sub(at_ms));
+    let age = local.generations.latest_loss_ms().map(age);
+    let is_recent = age.is_some_and(|age| age < LOSS_ALERT_DURATION);
+    roomcast_platform::metrics::writes_may_be_lost().set(f64::from(u8::from(is_recent)));
 }
 
 /// Enables elections in each group whose log has caught up, and returns whether all have.

@@ -26,6 +26,7 @@ use super::jwt::{UnverifiedToken, VerifiedToken, id};
 pub struct Revocation {
     whose: Whose,
     retention: Duration,
+    issued_through: Option<u64>,
 }
 
 impl Revocation {
@@ -42,7 +43,11 @@ impl Revocation {
 
     fn new(whose: Whose) -> Self {
         let retention = limits::REVOCATION_KEPT;
-        Self { whose, retention }
+        Self {
+            whose,
+            retention,
+            issued_through: None,
+        }
     }
 
     /// Sets how long the cluster remembers the revocation: by default 30 days, at most 366 days.
@@ -51,6 +56,12 @@ impl Revocation {
     /// accepted again.
     pub fn kept_for(mut self, time: Duration) -> Self {
         self.retention = time;
+        self
+    }
+
+    /// Selects exactly the identity's tokens up to an issue time, as another revocation does.
+    pub(crate) fn issued_through(mut self, issued_s: Option<u64>) -> Self {
+        self.issued_through = issued_s;
         self
     }
 
@@ -77,11 +88,12 @@ impl Revocation {
         }
     }
 
-    /// Returns the log command. It covers the tokens that were issued up to now.
+    /// Returns the log command. By default, it covers the tokens that were issued up to now.
     pub(crate) fn into_command(self) -> Result<Revoke, &'static str> {
         Ok(Revoke {
             whose: Some(self.target()?),
-            issued_s: unix_time().as_secs(),
+            issued_s: self.issued_through.unwrap_or(unix_time().as_secs()),
+            is_exact: self.issued_through.is_some(),
             kept_ms: u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX),
         })
     }

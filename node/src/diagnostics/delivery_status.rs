@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use roomcast_cluster::Cluster;
+use roomcast_cluster::{Cluster, may_exceed_parser};
+use roomcast_proto::offset::Offset;
 use roomcast_state::{Event, Fate, GroupState, Presence, Session};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
@@ -17,6 +18,8 @@ use super::remote;
 const MISSING_COUNTED_MAX: usize = 1_000;
 /// The maximum number of rooms listed for a session.
 const ROOMS_NAMED_MAX: usize = 20;
+const UNDELIVERABLE: &str =
+    "its client's parser or link cannot take the event, so it is told of a gap";
 
 /// The delivery progress of sockets as reported by their nodes, or the reason why it is unknown.
 pub(super) struct ProgressReports(BTreeMap<SocketId, Result<SocketProgress, String>>);
@@ -184,12 +187,16 @@ impl DeliveryStatus<'_> {
         let fate = self.view.fate(self.session, event.position, rooms, except);
         let not = |why: String| (Severity::Error, format!("did not receive the event: {why}"));
         let (level, text) = match fate {
+            Fate::Owed { .. } if self.cannot_receive(event) => not(UNDELIVERABLE.into()),
             Fate::Owed { acknowledged: true } => confirmed(),
             Fate::Owed { .. } if !self.view.is_connected(self.session) => self.away(),
             Fate::Owed { .. } => match self.progress {
                 Ok(progress) => describe_progress(progress, event.position),
                 Err(why) => return self.unknown("the event", why),
             },
+            Fate::Early | Fate::JoinedLater(_) if self.has_failed_on(event) => {
+                not(UNDELIVERABLE.into())
+            }
             Fate::Early => not("it connected later, as a new session".into()),
             Fate::Excepted(room) => not(format!("it was in {room}, which the event excludes")),
             Fate::JoinedLater(room) => not(format!("it joined {room} later")),
@@ -197,6 +204,32 @@ impl DeliveryStatus<'_> {
             Fate::Elsewhere => not("it was in none of the event's rooms".into()),
         };
         self.known(level, &text)
+    }
+
+    fn cannot_receive(&self, event: &Event) -> bool {
+        let failures = self.session.delivery_failures();
+        self.has_failed_on(event)
+            || failures.is_some_and(|it| it.has_strict_parser()) && may_exceed_parser(event)
+    }
+
+    fn has_failed_on(&self, event: &Event) -> bool {
+        let failures = self.session.delivery_failures();
+        failures.is_some_and(|it| it.undeliverable().any(|at| at == event.position))
+    }
+
+    /// Describes each event that the session's client has failed to receive.
+    pub(super) fn undeliverable(&self, offset_of: impl Fn(Position) -> Offset) -> Vec<Line> {
+        let failures = self.session.delivery_failures().into_iter();
+        let line = |position| {
+            let (who, offset) = (name(self.session), offset_of(position));
+            let text =
+                format!("{who} did not receive the event at offset {offset}: {UNDELIVERABLE}");
+            Line::now(Severity::Error, text)
+        };
+        failures
+            .flat_map(|it| it.undeliverable())
+            .map(line)
+            .collect()
     }
 
     fn away(&self) -> (Severity, String) {

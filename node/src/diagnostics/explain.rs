@@ -133,9 +133,10 @@ impl<'a> Explainer<'a> {
     async fn explain_sockets(&mut self) -> String {
         let sessions = self.sessions();
         let reports = ProgressReports::of(self.cluster, self.view, &sessions).await;
-        let mut findings = Vec::new();
+        let (mut findings, mut skipped) = (Vec::new(), Vec::new());
         for session in &sessions {
             let delivery_status = self.delivery_status(session, &reports);
+            skipped.extend(delivery_status.undeliverable(|at| offset_of(self.group, at)));
             let (location, undelivered) =
                 (delivery_status.location(), delivery_status.undelivered());
             self.lines.push(location);
@@ -145,6 +146,10 @@ impl<'a> Explainer<'a> {
         if sessions.is_empty() {
             let namespace = &self.query.namespace;
             return format!("no matching session currently exists in {namespace}");
+        }
+        if let Some(last) = skipped.last().map(|line| line.text.clone()) {
+            self.lines.extend(skipped);
+            return last;
         }
         let known = findings.iter().filter(|of| of.unknown.is_none());
         let worst = known.map(|of| of.level).fold(Severity::Info, Severity::max);

@@ -121,10 +121,10 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "damaged disks may have lost the last writes before the nodes stopped: readers see \
-             no gap",
-        help: "check the disks, and repeat the last writes that are missing; restart the node to \
-             clear this alert",
+        what: "damaged disks may have lost the last writes before the nodes stopped: readers are \
+             told of a gap",
+        help: "check the disks, and repeat the last writes that are missing; this alert ends after \
+             24 hours",
         see: "guides/disks.md#damaged-files",
         minutes: 0,
         ..rule(

@@ -30,8 +30,6 @@ use crate::socketio::{
     Decision, OperationError, Rejection, RoomSet, Socket, TokenPolicy, WeakSocket,
 };
 
-/// The event that tells a client which rooms it was removed from.
-const LEFT: &str = "left";
 /// The number of tracked sockets below which dead ones are not pruned.
 const PRUNE_MIN: usize = 1024;
 /// The interval for polling whether a socket's operations have completed.
@@ -125,6 +123,7 @@ impl TokenPolicy for Authorizer {
             denies_subscriber: !permissions.allows_subscriber(namespace, claims),
             rooms: grants.joined().map(str::to_owned).collect(),
             may_stay: Some(RoomSet { names, beginnings }),
+            has_policy: true,
             ..Decision::default()
         }))
     }
@@ -185,7 +184,7 @@ impl Authorizer {
         socket.extensions().insert(policy);
         self.tracked.lock().add(socket);
         socket.local.announce_removals_as_left();
-        notify_left(socket, socket.lost_rooms());
+        socket.emit_left(socket.lost_rooms());
         // The file may have changed since the decision, and a recovered session may lack rooms
         // that its new token grants.
         self.recheck(socket);
@@ -290,8 +289,7 @@ impl Authorizer {
         }
     }
 
-    /// Updates the socket's rooms once. If leaving fails, the connection is closed and session
-    /// recovery removes the rooms.
+    /// Updates the socket's rooms once.
     fn sync_rooms_once(&self, socket: &Socket) {
         let _syncing = self.syncing.lock();
         let Some(grants) = self.grants(socket) else {
@@ -312,13 +310,7 @@ impl Authorizer {
         let mut gone = socket.rooms_by_right();
         gone.retain(is_gone);
         if !gone.is_empty() {
-            let (left, socket) = (socket.leave_silently(gone.clone()).start(), socket.clone());
-            edge::spawn(async move {
-                match left.await {
-                    Ok(_) => notify_left(&socket, gone),
-                    Err(_) => socket.close_for_retry(),
-                }
-            });
+            socket.leave_forbidden(gone);
         }
         let rooms = socket.rooms();
         let is_new = |room: &&str| {
@@ -333,7 +325,7 @@ impl Authorizer {
                 match joined.await {
                     Ok(_) => {}
                     // The client's own joins have used up `rooms_per_socket_max`.
-                    Err(OperationError::Invalid) => notify_left(&socket, new),
+                    Err(OperationError::Invalid) => socket.emit_left(new),
                     Err(_) => socket.close_for_retry(),
                 }
             });
@@ -371,11 +363,4 @@ fn close_as_forbidden(socket: &Socket) {
 
 fn forbidden(message: &str) -> Rejection {
     Rejection::new(message).with_data(json!({ "code": "forbidden" }))
-}
-
-/// Tells a client which rooms it was removed from. Otherwise it would miss events without knowing.
-fn notify_left(socket: &Socket, rooms: Vec<String>) {
-    if !rooms.is_empty() {
-        socket.emit(LEFT, (rooms,)).forget();
-    }
 }

@@ -1,7 +1,9 @@
 //! The `history` event, which returns a room's events in pages, oldest first.
 
 use bytes::Bytes;
-use roomcast_proto::socketio::{Parser, args, binary};
+use parking_lot::Mutex;
+use roomcast_platform::edge;
+use roomcast_proto::socketio::{args, binary};
 use roomcast_types::limits;
 use serde::Deserialize;
 
@@ -38,6 +40,7 @@ pub(crate) async fn respond(
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
     let _permit = socket.history_permit().await;
+    let trials = Mutex::new(Vec::new());
     let read_page = || async {
         if socket.local.session.is_closed() {
             // A client that has left may have queued many requests.
@@ -45,15 +48,16 @@ pub(crate) async fn respond(
         }
         let page = socket.read_history(&room, query).await;
         authorize(&room)?;
-        let attachments_max = match socket.local.parser {
-            Parser::Json => socket.local.session.client().attachments_max(),
-            Parser::Msgpack => usize::MAX,
-        };
         let mut page = page?;
-        cut(&mut page, attachments_max);
+        let begun = socket.fit_page(&room, &mut page);
+        trials.lock().extend(begun);
         Ok(page_json(socket, &room, &page))
     };
     ack.send_page(read_page).await;
+    // The handler must not wait, because its queue can keep the PONG from being read.
+    for trial in trials.into_inner() {
+        edge::spawn(trial.finish());
+    }
 }
 
 fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
@@ -76,27 +80,6 @@ fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
     };
     let before = options.before.as_deref().map(parse_offset).transpose()?;
     Ok((room, HistoryQuery::new(from, before, limit)?))
-}
-
-/// Shortens a page so that it fits one packet with at most `attachments_max` attachments.
-///
-/// A text event may contain an object that looks like a placeholder. In a packet with attachments
-/// the client would treat it as one, so such an event never shares a page with a binary event.
-fn cut(page: &mut HistoryEntries, attachments_max: usize) {
-    if page
-        .entries
-        .iter()
-        .all(|(_, event)| event.attachments.is_empty())
-    {
-        return;
-    }
-    let (mut count, mut needs_text) = (0, false);
-    page.keep_while(|event| {
-        count += event.attachments.len();
-        needs_text |=
-            event.attachments.is_empty() && binary::has_false_placeholder(&event.event, 0);
-        count <= attachments_max && !(needs_text && count > 0)
-    });
 }
 
 fn page_json(socket: &Socket, room: &str, page: &HistoryEntries) -> (String, Vec<Bytes>) {

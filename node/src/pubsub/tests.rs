@@ -4,6 +4,7 @@ mod authorizer;
 mod client;
 mod fairness;
 mod join_replay;
+mod late_attempts;
 mod meta;
 mod moderation;
 mod named_rooms;
@@ -11,7 +12,9 @@ mod notices;
 mod policy_model;
 mod policy_namespaces;
 mod policy_search;
+mod removals;
 mod tokens;
+mod trials;
 
 use std::sync::Arc;
 

@@ -169,7 +169,8 @@ impl Operation {
         self.issue(|_, _| {});
     }
 
-    fn issue(self, then: impl FnOnce(OperationResult, DecidedBy) + Send + 'static) {
+    /// Submits the operation. `then` runs in the fan-out at the operation's position.
+    pub(super) fn issue(self, then: impl FnOnce(OperationResult, DecidedBy) + Send + 'static) {
         let kind = match self.kind {
             Ok(kind) => kind,
             Err(error) => return then(Err(error), DecidedBy::Node),
@@ -225,6 +226,7 @@ pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Re
     let refusal = match by {
         DecidedBy::Fence(fence) => return Refusal::fenced(fence),
         DecidedBy::Memory => return Refusal::memory_full(),
+        DecidedBy::Revocation => return Refusal::token_revoked(),
         DecidedBy::Log | DecidedBy::Node => Refusal::from(error),
     };
     match (error, group.trouble()) {

@@ -143,6 +143,10 @@ impl Refusal {
         Self::new(Code::Overloaded, MEMORY_FULL_MESSAGE)
     }
 
+    pub(crate) fn token_revoked() -> Self {
+        Self::new(Code::Other("token_revoked"), "the token was revoked")
+    }
+
     /// Whether a retry must go to another cell.
     pub(crate) fn needs_other_cell(&self) -> bool {
         [Fence::Leaving, Fence::Elsewhere]

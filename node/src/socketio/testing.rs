@@ -41,34 +41,40 @@ impl Node {
 
     /// Like `start`, with the given parser.
     pub(crate) async fn start_speaking(parser: Parser, namespaces: Namespaces) -> Self {
-        Self::start_as(parser, namespaces, EngineConfig::standard(), 1).await
+        Self::start_adjusted(namespaces, |start| start.parser = parser).await
     }
 
     /// Like `start`, with the given Engine.IO settings.
     pub(crate) async fn start_with(namespaces: Namespaces, config: EngineConfig) -> Self {
-        Self::start_as(Parser::Json, namespaces, config, 1).await
+        Self::start_as(namespaces, config, |_| ()).await
     }
 
     /// Like `start`, with several Raft groups.
     pub(crate) async fn start_with_groups(namespaces: Namespaces, groups: u32) -> Self {
-        let node = Self::start_as(Parser::Json, namespaces, EngineConfig::standard(), groups).await;
+        let node = Self::start_adjusted(namespaces, |start| start.consensus.groups = groups).await;
         let has_all = |node: &Self| node.cluster.groups().iter().all(|it| it.holds_lease());
         node.until("all leases", has_all).await;
         node
     }
 
+    /// Like `start`, with other settings of the cluster.
+    pub(crate) async fn start_adjusted(
+        namespaces: Namespaces,
+        adjust: impl FnOnce(&mut Start),
+    ) -> Self {
+        Self::start_as(namespaces, EngineConfig::standard(), adjust).await
+    }
+
     async fn start_as(
-        parser: Parser,
         namespaces: Namespaces,
         config: EngineConfig,
-        groups: u32,
+        adjust: impl FnOnce(&mut Start),
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let entropy = Entropy::from_seed(1);
         let mut start = Start::single_node(dir.path(), peer);
-        start.parser = parser;
-        start.consensus.groups = groups;
+        start.consensus.groups = 1;
         start.settings.event_bytes_max = EVENT_BYTES_MAX as u32;
         start.entropy = entropy.clone();
         start.consensus.entropy = entropy.clone();
@@ -78,6 +84,7 @@ impl Node {
             election_max: Duration::from_millis(100),
             install_snapshot: LIMIT,
         };
+        adjust(&mut start);
         let cluster = Cluster::start(start).await.unwrap();
         let clients = Clients::new(Arc::clone(&cluster), namespaces, EVENT_BYTES_MAX);
         let door = Arc::new(Door::default());

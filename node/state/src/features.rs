@@ -63,6 +63,16 @@ pub enum Feature {
     SharedReads,
     /// An update for a thin gateway can refer to a name that it has already spelled out.
     SharedTexts,
+    /// Every delayed connect or resume is rejected if it would affect a newer connection's session.
+    LateAttempts,
+    /// A session stores its removals from rooms, so that a replay can announce them.
+    StoredRemovals,
+    /// A session stores the events that its client has failed to receive.
+    Trials,
+    /// Readers are told of a gap where damage may have destroyed the end of the log.
+    LostWrites,
+    /// A revocation can be copied without covering newer tokens.
+    ExactRevocations,
 }
 
 impl Feature {
@@ -88,7 +98,12 @@ impl Feature {
             Self::TimersAfterEpoch
             | Self::MemoryBudgets
             | Self::SharedReads
-            | Self::SharedTexts => 10,
+            | Self::SharedTexts
+            | Self::LateAttempts
+            | Self::StoredRemovals
+            | Self::Trials
+            | Self::LostWrites
+            | Self::ExactRevocations => 10,
         }
     }
 }

@@ -83,7 +83,9 @@ pub use log::{BUCKET_COUNT, GivenNode, bucket_of, default_table};
 pub use memory::StateBytes;
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use retention::Removals;
-pub use sessions::{Member, Presence, ReplayPoint, Session};
+pub use sessions::{
+    DeliveryFailures, Member, Presence, Removal, RemovalCause, ReplayPoint, Session,
+};
 #[doc(hidden)]
 pub use settings::is_namespace_pattern;
 pub use settings::{CrowdPolicy, RetentionOverride, RetentionOverrides, RoomRules, Settings};

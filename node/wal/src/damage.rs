@@ -1,6 +1,6 @@
 //! Records which of the log's files are damaged, and searches the files of a running node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,7 +9,7 @@ use roomcast_platform::{files, metrics};
 
 use super::frame::{Kind, Position};
 use super::log::Wal;
-use super::segment::{SegmentError, SegmentReader};
+use super::segment::{SEGMENT_HEADER_BYTES, SegmentError, SegmentReader};
 use super::segment_id::SegmentId;
 
 /// Whether a read failed because stored bytes are wrong or unreadable.
@@ -19,6 +19,12 @@ pub fn is_damage(error: &io::Error) -> bool {
             error.kind(),
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
         )
+}
+
+/// Whether the writer has created a segment's file, if the log is durable up to `end`.
+fn has_file(segment: SegmentId, end: Position) -> bool {
+    let offset = SEGMENT_HEADER_BYTES;
+    segment.is_archive() || Position { segment, offset } < end
 }
 
 /// The damaged files that still belong to the log.
@@ -132,6 +138,26 @@ impl Wal {
             .swap(false, Ordering::AcqRel)
     }
 
+    /// Records the files that were deleted from outside as damaged. The writer notices no deletion,
+    /// and a restart would lose all that it has written since. Blocks.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    pub fn find_deleted_files(&self) -> io::Result<()> {
+        let mut expected = {
+            let tail = self.shared.tail.lock();
+            let mut segments = tail.segments.clone();
+            segments.retain(|segment| has_file(*segment, tail.synced));
+            segments
+        };
+        let listed = BTreeSet::from_iter(self.shared.disk.list()?);
+        expected.retain(|segment| !listed.contains(&segment.name()));
+        for segment in expected {
+            self.shared.report_damage(Position { segment, offset: 0 });
+        }
+        Ok(())
+    }
+
     /// Verifies about `bytes` of one file. Returns where to continue, or `None` at the end. Blocks.
     pub fn verify(&self, cursor: VerifyCursor, bytes: u32) -> Option<VerifyCursor> {
         let (segment, end) = {
@@ -152,9 +178,8 @@ impl Wal {
         let next = next.unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot verify a file of the log");
             let is_damaged = match &error {
-                // The writer may not have created the newest segment yet.
                 SegmentError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-                    segment != end.segment
+                    has_file(segment, end)
                 }
                 SegmentError::Io { source, .. } => is_damage(source),
                 _ => true,

@@ -55,6 +55,8 @@ pub(super) struct Shared {
     pub(super) space: SpaceGauge,
     /// Serializes reclaiming and backfilling, and holds the reclaim cursor.
     pub(super) reclaiming: Mutex<ReclaimCursor>,
+    /// The files that have left the log, but may still exist. Only a reclaim changes it.
+    pub(super) dropped: Mutex<Vec<SegmentId>>,
     /// Everything before this position is written. Segment and offset are packed in one word.
     written: AtomicU64,
     /// Records the durable position for the next startup.
@@ -295,6 +297,7 @@ impl Wal {
             damaged: recovered.damaged,
             space: SpaceGauge::default(),
             reclaiming: Mutex::default(),
+            dropped: Mutex::default(),
             written: AtomicU64::new(0),
             sync_marker,
             stalled: AtomicBool::new(false),

@@ -157,10 +157,11 @@ impl Wal {
         let mut cursor = roomcast_platform::edge::lock_for_io(&self.shared.reclaiming);
         let mut reclaimed = Reclaimed::default();
         self.shared.damaged.begin_attempt();
+        let deleted = self.delete_dropped();
         // Neither step waits for a file that the other one cannot read.
         let compacted = self.compact(history, &mut cursor, &mut reclaimed);
         let rewritten = self.rewrite_due(history, &mut cursor.due, &mut reclaimed);
-        compacted.and(rewritten)?;
+        deleted.and(compacted).and(rewritten)?;
         reclaimed.due_files = self.shared.tail.lock().catalog.due_count();
         Ok(reclaimed)
     }
@@ -416,13 +417,26 @@ impl Wal {
                 shared.damaged.removed(segment.id);
             }
         })?;
-        for segment in removed {
-            shared.files.forget(segment.id);
-            match shared.disk.remove(&segment.id.name()) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                removed => removed?,
-            }
+        removed.iter().for_each(|it| shared.files.forget(it.id));
+        shared.dropped.lock().extend(removed.iter().map(|it| it.id));
+        self.delete_dropped()
+    }
+
+    /// Deletes the files that have left the log. Each stays listed until its deletion is durable,
+    /// because it may hold deleted events.
+    fn delete_dropped(&self) -> io::Result<()> {
+        let shared = &self.shared;
+        let dropped = shared.dropped.lock().clone();
+        if dropped.is_empty() {
+            return Ok(());
         }
-        shared.disk.sync_names()
+        let mut failure = None;
+        for id in dropped {
+            let error = shared.disk.remove(&id.name()).err();
+            failure = failure.or(error.filter(|it| it.kind() != io::ErrorKind::NotFound));
+        }
+        failure.map_or_else(|| shared.disk.sync_names(), Err)?;
+        shared.dropped.lock().clear();
+        Ok(())
     }
 }

@@ -10,6 +10,7 @@
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
 //! - [`tree`]: builds a `Value` from a client's JSON, within a limit.
+//! - `shape`: the length and the depth of a payload, which some parsers limit.
 //! - [`v2`]: the packets in which Socket.IO 2 differs.
 //! - `json`: validation and tokens.
 //! - `mark`: JavaScript types that JSON lacks.
@@ -28,6 +29,8 @@ mod msgpack;
 pub mod packet;
 pub mod parser;
 pub mod plain;
+#[doc(hidden)]
+pub mod shape;
 pub mod tree;
 pub mod v2;
 

@@ -60,16 +60,27 @@ pub fn check_size<E: Error>(text: &[u8]) -> Result<(), E> {
 /// The text is not valid JSON, or fails [`check_size`].
 pub fn read(text: &[u8]) -> serde_json::Result<Value> {
     check_size::<serde_json::Error>(text)?;
-    read_unbounded(text)
+    let text = std::str::from_utf8(text).map_err(serde_json::Error::custom)?;
+    serde_json::from_str(&plain(text)).map(|Literal(value)| value)
 }
+
+/// The deepest JSON that a client accepts. A session's data can have the 128 levels that serde_json
+/// reads by default, and a response wraps it in a few more.
+#[doc(hidden)]
+pub const CLIENT_DEPTH_MAX: usize = 160;
 
 /// Like [`read`], for a client, which must accept every event that a server delivers.
 ///
 /// # Errors
-/// The text is not valid JSON.
+/// The text is not valid JSON, or is deeper than any packet of a server.
 pub fn read_unbounded(text: &[u8]) -> serde_json::Result<Value> {
-    let text = std::str::from_utf8(text).map_err(serde_json::Error::custom)?;
-    serde_json::from_str(&plain(text)).map(|Literal(value)| value)
+    let text = plain(std::str::from_utf8(text).map_err(serde_json::Error::custom)?);
+    let mut from = serde_json::Deserializer::from_str(&text);
+    if !super::shape::is_deeper(text.as_bytes(), CLIENT_DEPTH_MAX) {
+        from.disable_recursion_limit();
+    }
+    let value = literal(&mut from)?;
+    from.end().map(|()| value)
 }
 
 /// Checks JSON before it is deserialized as a type that may contain a `Value`. No deserializer can

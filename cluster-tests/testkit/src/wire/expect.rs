@@ -102,9 +102,9 @@ impl Wire {
         response["sid"].as_str().expect("a socket ID").to_owned()
     }
 
-    /// The name and arguments of the next event, and its offset.
+    /// The name and arguments of the next event, and its offset. Responds to pings.
     pub async fn event(&mut self) -> (Vec<Value>, String) {
-        let event = payload(&self.next().await, "42");
+        let event = payload(&self.next_but_pings().await, "42");
         match event.as_array().map(Vec::as_slice) {
             Some([args @ .., Value::String(offset)]) => (args.to_vec(), offset.clone()),
             _ => panic!("{event} has no offset"),

@@ -1,9 +1,10 @@
 //! Attaches a socket to this node when its connect or resume is applied.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use roomcast_platform::edge::is_planted;
-use roomcast_state::{Event, OpResult, ResumeRefusal, Source, Verdict};
+use roomcast_state::{Event, OpResult, Removal, RemovalCause, ResumeRefusal, Source, Verdict};
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
 use super::{Fanout, SocketHooks, deliver_to};
@@ -30,7 +31,16 @@ impl<S: SocketHooks> Fanout<S> {
             OpResult::Done => {
                 let id = attach.id.expect("a connect carries its socket's id");
                 let info = self.socket_info(&attach, owner, id, 1);
-                let socket = LocalSocket::live(info, attach.session.clone(), position);
+                let mut socket = LocalSocket::live(info, attach.session.clone(), position);
+                if matches!(
+                    attach.opening,
+                    Opening::Connect {
+                        resume_rejection: Some(ResumeRefusal::Dropped),
+                        ..
+                    }
+                ) {
+                    self.inherit_failures(&mut socket);
+                }
                 // A client that does not resume reconnects as a new socket, and may still send old
                 // acks.
                 if self.has_outstanding_acks() {
@@ -43,7 +53,7 @@ impl<S: SocketHooks> Fanout<S> {
                 let rooms = arrived
                     .map(|at| self.arriving.swap_remove(at).1)
                     .unwrap_or_default();
-                self.begin(attach, Arc::new(socket), rooms, None, None);
+                self.begin(attach, Arc::new(socket), rooms, (None, None), &[]);
             }
             OpResult::Resume(Verdict::Recovered {
                 socket: id,
@@ -55,17 +65,19 @@ impl<S: SocketHooks> Fanout<S> {
             }) => {
                 let mut info = self.socket_info(&attach, owner, id, generation);
                 info.pid = pid.unwrap_or(info.pid);
-                let socket =
+                let mut socket =
                     LocalSocket::catching_up(info, attach.session.clone(), start, position);
                 socket.skip_ack_ids(position);
-                if let Some(point) = self
-                    .replica
-                    .with_state(|state| state.own_session(&id)?.resumed_within_replay())
-                    && !is_planted("join-replay-restarts")
-                {
-                    socket.set_replayed(point);
-                }
-                self.begin(attach, Arc::new(socket), rooms, Some(start), loss);
+                let mut removals = self.continue_session(&mut socket);
+                // The state may be ahead of the fan-out, which announces the later removals.
+                removals.retain(|removal| start < removal.position && removal.position <= position);
+                self.begin(
+                    attach,
+                    Arc::new(socket),
+                    rooms,
+                    (Some(start), loss),
+                    &removals,
+                );
             }
             OpResult::Resume(Verdict::NotRecovered(reason)) => {
                 attach.finish(Attached::NotRecovered(reason));
@@ -77,6 +89,31 @@ impl<S: SocketHooks> Fanout<S> {
         }
     }
 
+    /// Gives a new socket the events that have prevented the recovery of its previous session.
+    fn inherit_failures(&self, socket: &mut LocalSocket) {
+        self.continue_session(socket);
+        let failures = socket.failures.as_ref();
+        if let Some(event) = failures.and_then(|failures| failures.undeliverable().last()) {
+            socket.report_undeliverable(self.replica.event_offset(self.replica.epoch(), event));
+        }
+    }
+
+    /// Gives a socket what its session knows of earlier connections, and returns its removals.
+    fn continue_session(&self, socket: &mut LocalSocket) -> Vec<Removal> {
+        self.replica.with_state(|state| {
+            let Some(session) = state.own_session(&socket.id) else {
+                return Vec::new();
+            };
+            socket.failures = session.delivery_failures().cloned().map(Box::new);
+            if let Some(point) = session.resumed_within_replay()
+                && !is_planted("join-replay-restarts")
+            {
+                socket.set_replayed(point);
+            }
+            session.removals().to_vec()
+        })
+    }
+
     /// Adds the socket to the index and starts delivery. CONNECT is the first frame, unless another
     /// node already sent it. Replayed and live events follow.
     fn begin(
@@ -84,9 +121,12 @@ impl<S: SocketHooks> Fanout<S> {
         attach: Attach,
         socket: Arc<LocalSocket>,
         rooms: Vec<Arc<str>>,
-        start: Option<Position>,
-        loss: Option<ResumeRefusal>,
+        (start, loss): (Option<Position>, Option<ResumeRefusal>),
+        removals: &[Removal],
     ) {
+        if attach.has_policy {
+            socket.announce_removals_as_left();
+        }
         let is_gated = matches!(attach.opening, Opening::Connect { is_gated: true, .. });
         match &attach.opening {
             Opening::Connect {
@@ -111,6 +151,7 @@ impl<S: SocketHooks> Fanout<S> {
                 let has_asked = socket.meta.is_some() || *names_rooms;
                 if has_asked || is_refused && !socket.session.client().takes_codes() {
                     let has_joined = *joins_rooms && start.is_none();
+                    let rooms = rooms_without_gap(&rooms, removals);
                     socket.announce_session(verdict(loss), &rooms, has_joined, epoch);
                 }
             }
@@ -123,25 +164,11 @@ impl<S: SocketHooks> Fanout<S> {
                 }
                 socket.forget_receipt();
                 socket.adopt_ack_requests(pending_acks);
-                for event in self.recent_requests.after(socket.delivered(), socket.id) {
-                    // Only the server requests acknowledgements.
-                    let event = &Event {
-                        source: Source::SERVER,
-                        ..Event::clone(event)
-                    };
-                    let (epoch, payloads) = (self.replica.epoch(), &self.progress.payloads);
-                    let mut encoded = Encoded::new(event, epoch, self.parser, payloads);
-                    let own_rooms = || {
-                        self.replica.with_state(|state| {
-                            let session = state.own_session(&socket.id);
-                            let rooms = session.map(|it| it.rooms_at(&event.rooms, event.position));
-                            rooms.unwrap_or_default()
-                        })
-                    };
-                    let meta = MetaView::of(&socket, event, own_rooms);
-                    deliver_to(&socket, event, meta.as_ref(), &mut encoded);
-                }
+                self.repeat_ack_requests(&socket);
             }
+        }
+        if !is_planted("removal-not-replayed") {
+            socket.announce_stored_removals(removals, self.replica.epoch());
         }
         self.remove(socket.id);
         self.live.increment(1.0);
@@ -157,6 +184,28 @@ impl<S: SocketHooks> Fanout<S> {
         }
         if let (Some(start), false) = (start, is_gated) {
             self.sockets.catch_up(socket, start);
+        }
+    }
+
+    /// Delivers the ack requests that a socket has missed during its move.
+    fn repeat_ack_requests(&self, socket: &Arc<LocalSocket>) {
+        for event in self.recent_requests.after(socket.delivered(), socket.id) {
+            // Only the server requests acknowledgements.
+            let event = &Event {
+                source: Source::SERVER,
+                ..Event::clone(event)
+            };
+            let (epoch, payloads) = (self.replica.epoch(), &self.progress.payloads);
+            let mut encoded = Encoded::new(event, epoch, self.parser, payloads);
+            let own_rooms = || {
+                self.replica.with_state(|state| {
+                    let session = state.own_session(&socket.id);
+                    let rooms = session.map(|it| it.rooms_at(&event.rooms, event.position));
+                    rooms.unwrap_or_default()
+                })
+            };
+            let meta = MetaView::of(socket, event, own_rooms);
+            deliver_to(socket, event, meta.as_ref(), &mut encoded);
         }
     }
 
@@ -184,4 +233,14 @@ impl<S: SocketHooks> Fanout<S> {
             catch_ups: Arc::<S>::clone(&self.sockets),
         }
     }
+}
+
+/// Omits the rooms whose missed events the replay lacks, even if the session is in them again.
+fn rooms_without_gap(rooms: &[Arc<str>], removals: &[Removal]) -> Vec<Arc<str>> {
+    let at_resume = removals
+        .iter()
+        .filter(|it| it.cause == RemovalCause::PermissionAtResume);
+    let with_gap = BTreeSet::from_iter(at_resume.map(|removal| &removal.room));
+    let rooms = rooms.iter().filter(|room| !with_gap.contains(room));
+    rooms.cloned().collect()
 }

@@ -17,13 +17,15 @@ use futures_util::FutureExt;
 use roomcast_engine::CloseReason;
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::{self, TrimReplay, op::Kind};
+use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{Replay, ReplayPage};
-use roomcast_state::{Event, Owed, ReplayPoint, Session};
+use roomcast_state::{Event, Feature, Owed, ReplayPoint, Session};
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits;
 use serde_json::json;
 
 use super::Progress;
+use super::caution::Caution;
 use crate::propose::disconnection::socket_ref;
 use crate::propose::submissions::Submissions;
 use crate::replica::Replica;
@@ -32,6 +34,7 @@ use crate::replica::queries::Queries;
 use crate::replica::remote::Wait;
 use crate::socket::encoded::{Encoded, replayed_offset};
 use crate::socket::meta::MetaView;
+use crate::socket::trials::Treatment;
 use crate::socket::{Advanced, Interrupted, LocalSocket};
 
 /// The pause when the fan-out has seen an event but has not yet published its new position.
@@ -74,13 +77,23 @@ impl CatchUp {
             cursor.index += 1;
         }
         let (mut wanted, mut examined) = (0, ReplayPoint::default());
+        let has_trials = self
+            .replica
+            .with_state(|it| it.features().has(Feature::Trials));
+        let mut caution = Caution::new(
+            Arc::clone(&self.socket),
+            self.submissions.clone(),
+            has_trials,
+        );
         loop {
             // A client that never reads waits here. It costs only a cursor and its full outbox.
             self.socket.space(wanted).await?;
-            wanted = match self.step(&mut cursor, &mut examined).await {
+            wanted = match self.step(&mut cursor, &mut examined, &mut caution).await {
                 Ok(Advanced::Live) => return Ok(()),
                 Ok(Advanced::Behind { .. }) => 0,
                 Err(Interrupted::Full(bytes)) => bytes,
+                // Boxed, because few replays wait for their client.
+                Err(Interrupted::Unconfirmed) => Box::pin(caution.confirm()).await.map(|()| 0)?,
                 Err(interrupted) => return Err(interrupted),
             };
         }
@@ -91,6 +104,7 @@ impl CatchUp {
         &self,
         cursor: &mut Position,
         examined: &mut ReplayPoint,
+        caution: &mut Caution,
     ) -> Result<Advanced, Interrupted> {
         let advanced = self.socket.advance(*cursor)?;
         let Advanced::Behind { after, through } = advanced else {
@@ -110,7 +124,8 @@ impl CatchUp {
         let join = session.next_join_replay(after);
         let join = join.filter(|join| *join <= through);
         if let Some(page) = page.of_join.filter(|_| join.is_some()) {
-            self.replay_join(session, page, cursor, examined).await?;
+            self.replay_join(session, page, cursor, examined, caution)
+                .await?;
             return Ok(advanced);
         }
         let through = join.map_or(through, Position::previous);
@@ -121,7 +136,7 @@ impl CatchUp {
         }
         let mut rest = due.as_slice();
         while !rest.is_empty() {
-            self.play(session, self.read(&mut rest).await?, cursor)?;
+            self.play(session, self.read(&mut rest).await?, cursor, caution)?;
             self.check_space(rest)?;
         }
         *cursor = pending.through.min(through).max(*cursor);
@@ -167,6 +182,7 @@ impl CatchUp {
         session: &Session,
         events: Vec<Event>,
         cursor: &mut Position,
+        caution: &mut Caution,
     ) -> Result<(), Interrupted> {
         for event in events {
             if session.is_excepted(&event.except, event.position)
@@ -179,15 +195,27 @@ impl CatchUp {
                 .event_offset(self.replica.epoch(), event.position);
             let mut encoded = self.encoded(&event, own.epoch);
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
-            let frames = match MetaView::of(&self.socket, &event, own_rooms) {
-                Some(meta) => encoded.with_meta(meta, self.socket.recoverable, None),
-                None => encoded.frames(self.socket.recoverable),
+            let view = MetaView::of(&self.socket, &event, own_rooms);
+            let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
+            let treatment = caution.examine(session, (&event, event.position), shows_sender)?;
+            let frames = match (&treatment, view) {
+                (Treatment::Skip, _) => self.socket.gap_notice(own_rooms(), own, own.into()),
+                (_, Some(meta)) => encoded.with_meta(meta, self.socket.recoverable, None),
+                (_, None) => encoded.frames(self.socket.recoverable),
             };
             self.socket.deliver_replayed(event.position, &frames)?;
-            roomcast_platform::metrics::replayed().increment(1);
+            self.count(&treatment, own);
             *cursor = event.position;
+            caution.sent(&event, treatment)?;
         }
         Ok(())
+    }
+
+    fn count(&self, treatment: &Treatment, event: Offset) {
+        match treatment {
+            Treatment::Skip => self.socket.report_undeliverable(event),
+            _ => roomcast_platform::metrics::replayed().increment(1),
+        }
     }
 
     /// Delivers one page of what the join directly after the cursor replays. The cursor passes the
@@ -198,6 +226,7 @@ impl CatchUp {
         page: Owed,
         cursor: &mut Position,
         examined: &mut ReplayPoint,
+        caution: &mut Caution,
     ) -> Result<(), Interrupted> {
         let (socket, join) = (&self.socket, cursor.next());
         let point = |event| ReplayPoint { join, event };
@@ -218,13 +247,20 @@ impl CatchUp {
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));
                 let own = self.replica.event_offset(at.offset.epoch, event.position);
-                let view = MetaView::of(socket, &event, || rooms);
-                let meta = view.map(|view| view.replayed(&event, own, at));
-                let stamp = socket.recoverable.then_some(at);
-                let frames = self.encoded(&event, own.epoch).for_join(meta, stamp);
+                let view = MetaView::of(socket, &event, || rooms.clone());
+                let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
+                let treatment = caution.examine(session, (&event, join), shows_sender)?;
+                let frames = if treatment == Treatment::Skip {
+                    socket.gap_notice(rooms, own, at)
+                } else {
+                    let meta = view.map(|view| view.replayed(&event, own, at));
+                    let stamp = socket.recoverable.then_some(at);
+                    self.encoded(&event, own.epoch).for_join(meta, stamp)
+                };
                 socket.deliver_for_join(point(event.position), &frames)?;
                 skipped -= 1;
-                roomcast_platform::metrics::replayed().increment(1);
+                self.count(&treatment, own);
+                caution.sent(&event, treatment)?;
             }
             self.check_space(rest)?;
         }

@@ -5,6 +5,7 @@
 //! - `latency`: measures the time from apply to delivery.
 //! - `index`: the room membership of this node's sockets.
 //! - `catch_up`: replays the log to a socket that resumed or fell behind.
+//! - `caution`: slows a replay down where the previous connection has failed.
 //! - `requests`: collects the acknowledgements of a broadcast.
 //! - `ack_memory`: bounds the collected acknowledgements.
 //! - `expiries`: the queue of expired sessions for the application.
@@ -19,6 +20,7 @@ pub(crate) mod index;
 pub(crate) mod requests;
 pub(crate) mod window_cuts;
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -41,6 +43,7 @@ use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::library_events::imitates_library;
 use crate::socket::meta::MetaView;
+use crate::socket::parser_limits::may_exceed_parser;
 use crate::socket::payloads::LoggedPayloads;
 use crate::socket::queue_shares::QueueShare;
 use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
@@ -51,6 +54,7 @@ use requests::Requests;
 
 pub(crate) mod ack_memory;
 mod arrivals;
+mod caution;
 mod departures;
 mod latency;
 
@@ -426,7 +430,10 @@ impl<S: SocketHooks> Fanout<S> {
         let mut delivered = 0_u64;
         let view_of = self.index.meta_views(event);
         let is_special = event.is_omitted() || imitates_library(event);
+        let may_be_skipped = LazyCell::new(|| event.request.is_none() && may_exceed_parser(event));
         self.index.each_target(event, |socket| match is_special {
+            // The catch-up decides for each socket.
+            _ if socket.has_strict_parser() && *may_be_skipped => socket.miss(event.position),
             true if event.is_omitted() => socket.miss(event.position),
             true if socket.session.sid().is_eio3() => {}
             false if socket.meta.is_none() => {

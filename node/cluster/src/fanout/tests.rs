@@ -79,6 +79,7 @@ fn connecting_as(
 ) -> (SessionHandle, oneshot::Receiver<Attached>) {
     let (session, (reply, attached)) = (session(100), oneshot::channel());
     let mut attach = Attach {
+        has_policy: false,
         meta: None,
         session: session.clone(),
         namespace: "/".into(),

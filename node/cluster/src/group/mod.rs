@@ -40,6 +40,7 @@ use crate::propose::pending::PendingBatches;
 use crate::propose::proposer::Proposer;
 use crate::propose::result::OperationError;
 use crate::propose::submissions::{Submissions, WriteMemory};
+use crate::propose::trial::Trial;
 use crate::propose::window::Window;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
@@ -339,6 +340,16 @@ impl Group {
         };
         self.submissions
             .submit(socket, kind, completion, is_ordered, growth);
+    }
+
+    /// Begins the trial of an event that the caller sends to a socket.
+    #[doc(hidden)]
+    pub fn begin_trial(
+        &self,
+        socket: &Arc<LocalSocket>,
+        operation: roomcast_proto::command::Trial,
+    ) -> Trial {
+        Trial::begin(socket, Arc::downgrade(&self.submissions), operation)
     }
 
     /// Submits a report about this node, after its earlier operations. Returns false, and

@@ -35,6 +35,8 @@ pub enum DecidedBy {
     Fence(roomcast_state::Fence),
     /// Apply, which has rejected the operation because the state has no memory for it.
     Memory,
+    /// Apply, which has rejected the operation because its token was revoked.
+    Revocation,
     /// This node, which has rejected the operation or has stopped waiting for it.
     Node,
 }
@@ -83,6 +85,8 @@ pub struct Attach {
     pub resumable: bool,
     /// Set if the client receives event metadata.
     pub meta: Option<SenderRooms>,
+    /// Whether the policy file applies to the socket.
+    pub has_policy: bool,
     pub pid: Pid,
     /// The id of a new socket. For a resume, the id comes with the result.
     pub id: Option<SocketId>,

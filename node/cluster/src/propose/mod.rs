@@ -3,6 +3,7 @@
 //! - `result`: an operation's result and its errors.
 //! - `completion`: the actions that wait for a result.
 //! - `disconnection`: the operation for a socket that leaves.
+//! - `trial`: the operations for an event that is sent on trial.
 //! - `submissions`: reserves memory for operations, and passes them to the proposer.
 //! - `proposer`: batches operations, and resends them until they are applied.
 //! - `pending`: the batches in flight.
@@ -26,6 +27,7 @@ pub(crate) mod proposer;
 pub(crate) mod result;
 mod state_memory;
 pub(crate) mod submissions;
+pub(crate) mod trial;
 pub(crate) mod window;
 
 use bytes::Bytes;

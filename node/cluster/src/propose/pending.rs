@@ -222,6 +222,7 @@ mod tests {
     fn attach() -> (Completion, oneshot::Receiver<Attached>) {
         let (reply, attached) = oneshot::channel();
         let attach = Attach {
+            has_policy: false,
             meta: None,
             session: session(1),
             namespace: "/".into(),

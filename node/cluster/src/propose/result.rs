@@ -83,6 +83,7 @@ impl DecidedBy {
         match result {
             OpResult::Refused(Refusal::Fenced(fence)) => Self::Fence(*fence),
             OpResult::Refused(Refusal::Overloaded) => Self::Memory,
+            OpResult::Refused(Refusal::TokenRevoked) => Self::Revocation,
             _ => Self::Log,
         }
     }

@@ -169,7 +169,7 @@ mod tests {
     fn event(room: &str, index: u64) -> StreamActivity {
         StreamActivity {
             through: at(index),
-            topics: stream(room).topics().split_off(1),
+            topics: stream(room).topics().split_off(2),
         }
     }
 

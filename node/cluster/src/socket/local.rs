@@ -8,6 +8,7 @@ use roomcast_engine::{Frames, PushError, SessionHandle};
 use roomcast_platform::limiter::User;
 use roomcast_platform::metrics;
 use roomcast_proto::socketio::Parser;
+use roomcast_state::DeliveryFailures;
 use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 use tokio::sync::Notify;
 
@@ -46,6 +47,8 @@ pub struct LocalSocket {
     pub(crate) owner: Incarnation,
     /// The Engine.IO session that carries it.
     pub session: SessionHandle,
+    /// What the session knew at the attach about the events that its client cannot receive.
+    pub(crate) failures: Option<Box<DeliveryFailures>>,
     /// Starts a catch-up when the socket falls behind.
     pub(super) catch_ups: Arc<dyn CatchUps>,
     /// Notifies the catch-up task that the socket was stopped.
@@ -112,6 +115,7 @@ impl LocalSocket {
             generation: info.generation,
             owner: info.owner,
             session,
+            failures: None,
             catch_ups: info.catch_ups,
             stopped: Notify::new(),
             delivery: Mutex::new(delivery),

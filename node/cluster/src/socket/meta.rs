@@ -139,6 +139,12 @@ impl MetaView {
         })
     }
 
+    /// Whether the receiver sees who has published the event.
+    #[must_use]
+    pub fn shows_sender(&self) -> bool {
+        self.shows_sender
+    }
+
     /// Formats the fields `rooms`, `origin` and `sender`, each after a comma.
     pub fn fields(&self, targets: &[Arc<str>], source: &Source) -> String {
         let rooms = self.rooms.as_deref().unwrap_or(targets);

@@ -11,6 +11,8 @@
 //! - `packets`: delivers the packets of that channel.
 //! - `notices`: CONNECT, and the node's own events.
 //! - `removals`: the notice of a removal from rooms.
+//! - `trials`: the events that a client may be unable to receive.
+//! - `parser_limits`: the known limits of the JavaScript parser.
 //! - `disconnect`: server-side disconnects.
 //! - `receipt`: which events have reached the client.
 //! - `encoded`: encodes an event once for all sockets.
@@ -40,6 +42,7 @@ mod local;
 pub(crate) mod meta;
 mod notices;
 mod packets;
+pub(crate) mod parser_limits;
 pub(crate) mod payloads;
 pub(crate) mod queue_shares;
 mod quota;
@@ -47,6 +50,7 @@ pub(crate) mod receipt;
 mod removals;
 mod reorder_buffer;
 mod replay;
+pub(crate) mod trials;
 pub(crate) mod unlogged;
 
 #[cfg(test)]

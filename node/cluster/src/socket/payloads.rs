@@ -31,7 +31,7 @@ const VARIANTS_BYTES_MAX: usize = 1 << 20;
 const SWEEP_ENTRIES_MIN: usize = 64;
 
 /// The size of an event's arguments and attachments.
-pub(super) fn payload_bytes(event: &Event) -> usize {
+pub(crate) fn payload_bytes(event: &Event) -> usize {
     event.event.len() + event.attachments.iter().map(Bytes::len).sum::<usize>()
 }
 

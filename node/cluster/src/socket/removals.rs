@@ -1,19 +1,24 @@
-//! Tells a client with metadata that the server has removed it from rooms.
+//! Tells a client of a removal from rooms, at the removal's position among its events.
 //!
-//! The Raft log does not say who requested a leave. A client's own leaves are submitted by its
-//! node, which therefore remembers them while they are pending.
+//! Every client is told of the rooms that the policy no longer allows. Only a client with metadata
+//! is told of the server's removals.
 //!
-//! The notice is not replicated, so `roomcast:session` lists the rooms after a resume. A removal
-//! during the move of a connection is not announced.
+//! The effect of a leave does not say who requested it. A client's own leaves and those of the
+//! policy are submitted by its node, which therefore remembers them while they are pending. A
+//! resume or a move announces the removals that its session has stored (see
+//! `node/state/src/sessions/removals.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
+use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::ResumeOffset;
+use roomcast_state::{Removal, RemovalCause};
 use roomcast_types::ids::Position;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::LocalSocket;
+use super::delivery::Mode;
 use super::meta::BACKEND_ROOM_PREFIX;
 use super::notices::notice_meta;
 use crate::replica::offset;
@@ -41,6 +46,53 @@ impl LocalSocket {
         }
     }
 
+    /// Whether the policy file applies to a socket with metadata. It is false for any other socket.
+    #[must_use]
+    pub fn announces_removals_as_left(&self) -> bool {
+        (self.meta.as_ref()).is_some_and(|meta| meta.removals.lock().has_policy)
+    }
+
+    /// Buffers the notices of a resumed socket until its replay reaches them.
+    pub(crate) fn announce_stored_removals(self: &Arc<Self>, removals: &[Removal], epoch: u64) {
+        for removal in removals.chunk_by(|first, next| first.position == next.position) {
+            let (at, cause) = (removal[0].position, removal[0].cause);
+            let rooms = Vec::from_iter(removal.iter().map(|it| Arc::clone(&it.room)));
+            match cause {
+                RemovalCause::Server => self.announce_removal(at, &rooms, epoch),
+                RemovalCause::Permission | RemovalCause::PermissionAtResume => {
+                    self.announce_lost_permission(at, &rooms, epoch);
+                }
+            }
+        }
+        if let Mode::CatchingUp(backlog) = &mut self.delivery.lock().mode {
+            backlog.early.sort();
+        }
+    }
+
+    /// Sends `left` for rooms that the policy no longer allows. Its metadata has an offset, because
+    /// released clients would otherwise resume before it, and get it again.
+    pub fn announce_lost_permission(
+        self: &Arc<Self>,
+        at: Position,
+        rooms: &[impl AsRef<str>],
+        epoch: u64,
+    ) {
+        let rooms: Value = rooms.iter().map(AsRef::as_ref).collect();
+        let meta = self.meta.as_ref().map(|_| {
+            let offset = offset(epoch, at).to_string();
+            json!({
+                "offset": offset, "stored": false, "at": unix_ms(), "rooms": [], "origin": "server",
+            })
+        });
+        let data = ["left".into(), rooms].into_iter().chain(meta).collect();
+        self.send_removal(at, &data, epoch);
+    }
+
+    fn send_removal(self: &Arc<Self>, at: Position, data: &Value, epoch: u64) {
+        self.ack_at(at, self.notice_frames(data, offset(epoch, at).into()));
+        self.delivery.lock().stamp_min = at;
+    }
+
     /// Prepares a leave of which the client learns in another way.
     pub fn expect_leave(&self, rooms: &[String]) -> Option<SilentLeave> {
         let mut removals = self.meta.as_ref()?.removals.lock();
@@ -50,7 +102,8 @@ impl LocalSocket {
         Some(SilentLeave { _rooms: rooms })
     }
 
-    /// Sends the notice in log order, so that it follows the last event of the rooms.
+    /// Sends the notice of the server's removal in log order, so that it follows the last event of
+    /// the rooms.
     pub(crate) fn announce_removal(self: &Arc<Self>, at: Position, rooms: &[Arc<str>], epoch: u64) {
         // A socket leaves its private room only when its session ends.
         let Some(meta) = self
@@ -77,12 +130,10 @@ impl LocalSocket {
         if rooms.is_empty() {
             return;
         }
-        let stamp = ResumeOffset::from(offset(epoch, at));
         // Released clients recognise `left` only with exactly one argument.
-        let mut meta = notice_meta(stamp);
+        let mut meta = notice_meta(ResumeOffset::from(offset(epoch, at)));
         meta["reason"] = "removed".into();
-        self.ack_at(at, self.notice_frames(&json!([name, rooms, meta]), stamp));
-        self.delivery.lock().stamp_min = at;
+        self.send_removal(at, &json!([name, rooms, meta]), epoch);
     }
 
     /// Omits the rooms that only address this socket.

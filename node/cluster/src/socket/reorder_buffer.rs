@@ -83,6 +83,11 @@ impl ReorderBuffer {
         });
     }
 
+    /// Restores the log order after frames from several sources were pushed.
+    pub(super) fn sort(&mut self) {
+        self.queue.make_contiguous().sort_by_key(|it| it.position);
+    }
+
     /// Ends delivery after the frames so far and the events up to `position`.
     pub(super) fn end_at(&mut self, position: Position) {
         self.end.get_or_insert(position);

@@ -39,6 +39,8 @@ pub(crate) enum Advanced {
 pub(crate) enum Interrupted {
     /// The outbox currently has no space for this many bytes.
     Full(usize),
+    /// The client must first confirm that it has read all that it was sent.
+    Unconfirmed,
     /// The socket was stopped: its session was taken over, disconnected or ended.
     Stopped,
     /// The remaining events cannot be delivered. The transport must be closed with this reason.

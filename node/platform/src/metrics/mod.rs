@@ -108,7 +108,7 @@ metrics_table! {
     Counter handshakes_refused(reason) "roomcast_handshakes_refused_total"
         "Handshakes rejected, by reason";
     Counter protocol_errors(kind) "roomcast_protocol_errors_total"
-        "Protocol violations by clients, by kind; all except an oversized POST close the session";
+        "Protocol violations by clients, by kind; all but an oversized POST close the connection";
     Counter json_mended() "roomcast_json_mended_total"
         "Packets whose JSON contained NaN or Infinity (as Python writes them), read as null";
     Counter connections_refused() "roomcast_connections_refused_total"
@@ -193,6 +193,10 @@ metrics_table! {
     Counter fell_behind() "roomcast_sockets_fell_behind_total"
         "Times a socket switched from live delivery to catching up because its send queue was \
          full";
+    Counter events_undeliverable() "roomcast_events_undeliverable_total"
+        "Times a client was told of a gap in place of an event that it had failed to receive";
+    Counter late_attempts() "roomcast_late_attempts_total"
+        "Connection attempts that were dropped because their client had connected again";
     Counter events_published() "roomcast_events_published_total"
         "Events published to the Raft log by handlers on this node";
     Counter deliveries() "roomcast_deliveries_total"
@@ -360,8 +364,8 @@ metrics_table! {
     Counter events_lost() "roomcast_events_lost_total"
         "Retained events that were dropped because no member had an intact copy";
     Gauge writes_may_be_lost() "roomcast_writes_may_be_lost"
-        "1 if this node started with damage in its recent data, and too few voters had a \
-         trusted disk to rule out a loss";
+        "1 for 24 hours after a voter started with damage in its recent data, if too few voters \
+         had a trusted disk to rule out a loss";
     Counter entries_applied() "roomcast_entries_applied_total"
         "Raft log entries applied";
     Gauge apply_longest_seconds(group) "roomcast_apply_longest_seconds"

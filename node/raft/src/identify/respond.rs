@@ -67,6 +67,7 @@ impl LocalNode {
             members: members.map(|member| (member.id, member.address)).collect(),
             token: identity.map_or(0, |it| it.token),
             in_doubt: barrier.is_in_doubt(),
+            has_loss: groups.first().is_some_and(|it| it.wal.has_loss()),
             cannot_store: groups.first().is_some_and(|it| !space::can_store(&it.wal)),
             lacks_events: self.lacks_events(),
         })

@@ -24,6 +24,9 @@ use crate::storage::group_files::GroupFiles;
 const STEP_BYTES: u32 = 1024 * 1024;
 const STEP_PAUSE: Duration =
     Duration::from_millis(1000 * STEP_BYTES as u64 / VERIFY_BYTES_PER_SECOND);
+/// The pause between two searches for deleted files. A crash within it after a deletion loses the
+/// file's entries on this node, and its next start detects that.
+const DELETION_CHECK_PAUSE: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops.
 pub(crate) async fn watch(local: Arc<LocalNode>, wal: Wal, stop: CancellationToken) {
@@ -46,6 +49,17 @@ pub(crate) async fn watch(local: Arc<LocalNode>, wal: Wal, stop: CancellationTok
         () = stop.cancelled() => {}
         _ = substitutes => {}
         () = verifications => {}
+        () = watch_deletions(&wal) => {}
+    }
+}
+
+async fn watch_deletions(wal: &Wal) {
+    loop {
+        sleep(DELETION_CHECK_PAUSE).await;
+        let wal = wal.clone();
+        if let Err(error) = blocking(move || wal.find_deleted_files()).await {
+            tracing::debug!(%error, "cannot list the files of the log");
+        }
     }
 }
 

@@ -176,13 +176,14 @@ fn is_vouched_for(config: &BTreeSet<NodeId>, witnesses: &Witnesses) -> bool {
 }
 
 /// The epoch that a group must start, if even its furthest log may lack acknowledged entries. The
-/// responses must have satisfied [`needs`]. `run` is the random id of this node's process.
+/// responses must have satisfied [`needs`]. `run` is the random id of this node's process, and
+/// `has_loss` says whether damage has destroyed the end of its log.
 ///
 /// The epoch is a hash of the voters' runs. All nodes therefore choose the same one, and another
 /// start from the same copies gets a different one.
 pub(crate) fn new_epoch(
     disk: DiskState<'_>,
-    run: u64,
+    (run, has_loss): (u64, bool),
     responses: &[PeerResponse],
     group: usize,
 ) -> Option<NewEpoch> {
@@ -205,8 +206,12 @@ pub(crate) fn new_epoch(
     let majority = logs.iter().rev().take(logs.len() / 2 + 1);
     let stored = majority.map(|log| log.last.map_or(0, |id| id.index)).min();
     let applied = logs.iter().map(|log| log.applied).max();
+    let mut others = voters.iter().filter_map(|id| witnesses.get(id));
+    let is_loss = has_loss && voters.contains(&disk.node_id) || others.any(|peer| peer.has_loss);
+    let epoch = epoch.max(1);
     Some(NewEpoch {
-        epoch: epoch.max(1),
+        epoch,
+        loss: if is_loss { epoch } else { 0 },
         shared_through: stored.max(applied)?,
     })
 }

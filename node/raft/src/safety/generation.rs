@@ -192,6 +192,11 @@ impl Generations {
         self.state.lock().stored.rollbacks.required_epoch(group)
     }
 
+    /// Returns when a rollback last may have lost acknowledged entries, in Unix milliseconds.
+    pub(crate) fn latest_loss_ms(&self) -> Option<u64> {
+        self.state.lock().stored.rollbacks.latest_loss_ms()
+    }
+
     /// Returns the generations to send to a peer.
     pub(crate) fn for_peer(&self, to: NodeId) -> pb::Lives {
         let state = self.state.lock();
@@ -430,10 +435,12 @@ mod tests {
         let new = |epoch| NewEpoch {
             epoch,
             shared_through: 5,
+            loss: 9,
         };
         two.record_rollback(1, new(9));
         meet(&one, &two);
-        one.record_rollback(1, new(8));
+        // A later rollback without damage keeps the loss.
+        one.record_rollback(1, NewEpoch { loss: 0, ..new(8) });
         meet(&one, &two);
         two.store().unwrap();
         for node in [one, start(dirs[1].path(), 3)] {
@@ -441,6 +448,7 @@ mod tests {
                 [0, 1].map(|it| node.required_epoch(it)),
                 [None, Some(new(8))]
             );
+            assert!(node.latest_loss_ms().is_some());
         }
     }
 

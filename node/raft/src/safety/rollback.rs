@@ -15,12 +15,17 @@
 //!
 //! A node that crashes while a majority is still in doubt can cause a second epoch.
 //!
+//! If damage has destroyed the end of a voter's log, the rollback is also a *loss*, of which
+//! readers must be told. Later records keep the ID of the latest loss, so that a second rollback
+//! cannot hide a loss whose epoch has not been applied.
+//!
 //! The entry needs feature level 9. Below it, the leader accepts only the commands that let it
 //! raise the level. If a node reports a lower level, or after three leases, the leader logs a
 //! warning and continues in the old epoch.
 
 use std::collections::BTreeMap;
 
+use roomcast_platform::clock::unix_ms;
 use roomcast_proto::command::NewEpoch;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::GroupId;
@@ -37,19 +42,30 @@ struct Record {
     number: u64,
     epoch: u64,
     shared_through: u64,
+    #[serde(default)]
+    loss: u64,
+    #[serde(default)]
+    loss_at_ms: u64,
 }
 
 impl Rollbacks {
     /// Replaces a group's record, unless another node has already reported the same rollback.
     pub(super) fn record(&mut self, group: GroupId, new: NewEpoch) {
         let record = self.0.entry(group).or_default();
-        if record.epoch != new.epoch {
-            *record = Record {
-                number: record.number.saturating_add(1),
-                epoch: new.epoch,
-                shared_through: new.shared_through,
-            };
+        let is_new_loss = ![0, record.loss].contains(&new.loss);
+        if record.epoch != new.epoch || is_new_loss {
+            record.number = record.number.saturating_add(1);
+            (record.epoch, record.shared_through) = (new.epoch, new.shared_through);
         }
+        if is_new_loss {
+            (record.loss, record.loss_at_ms) = (new.loss, unix_ms());
+        }
+    }
+
+    /// Returns when the latest loss of any group was detected, in Unix milliseconds.
+    pub(super) fn latest_loss_ms(&self) -> Option<u64> {
+        let losses = self.0.values().filter(|record| record.loss != 0);
+        losses.map(|record| record.loss_at_ms).max()
     }
 
     /// Adopts a peer's later records, and returns whether there were any.
@@ -60,6 +76,8 @@ impl Rollbacks {
                 number: rollback.number,
                 epoch: rollback.epoch,
                 shared_through: rollback.shared_through,
+                loss: rollback.loss,
+                loss_at_ms: rollback.loss_at_ms,
             };
             if self.0.get(&rollback.group) < Some(&record) {
                 self.0.insert(rollback.group, record);
@@ -75,6 +93,8 @@ impl Rollbacks {
             number: record.number,
             epoch: record.epoch,
             shared_through: record.shared_through,
+            loss: record.loss,
+            loss_at_ms: record.loss_at_ms,
         };
         self.0.iter().map(to_wire).collect()
     }
@@ -84,6 +104,7 @@ impl Rollbacks {
         Some(NewEpoch {
             epoch: record.epoch,
             shared_through: record.shared_through,
+            loss: record.loss,
         })
     }
 }

@@ -22,9 +22,13 @@ impl Operations {
     pub(crate) async fn revoke(&self, request: RevokeRequest) -> Result<RevokeResponse, Refusal> {
         let revocation = match request.whose {
             Some(Whose::Identity(identity)) => Revocation::of_identity(identity),
+            Some(Whose::Token(_)) if request.issued_through.is_some() => {
+                return Err(Refusal::invalid("issued_through needs identity, not token"));
+            }
             Some(Whose::Token(id)) => Revocation::of_token(id),
             None => return Err(Refusal::invalid("identity or token is missing")),
         };
+        let revocation = revocation.issued_through(request.issued_through);
         revocation.target().map_err(Refusal::invalid)?;
         let retention = match request.for_s {
             0 => limits::REVOCATION_KEPT,

@@ -1,4 +1,4 @@
-//! Repeats in the new cell the revocations that the old cell has made since the backup.
+//! Repeats in the new cell the revocations that the old cell has made or lifted since the backup.
 
 use std::collections::BTreeMap;
 
@@ -33,14 +33,17 @@ struct Revocation {
 }
 
 impl Revocation {
-    /// Repeating an identity's revocation also revokes its newer tokens, so a difference between
-    /// the clocks must not cause that.
+    /// Whether this copy rejects a token that the original admits. An incomplete original lists
+    /// only its earliest time.
+    fn exceeds(&self, original: Option<&Self>) -> bool {
+        original.is_none_or(|it| it.complete && self.issued_through > it.issued_through)
+    }
+
+    /// Whether this copy rejects all that the original rejects, for as long.
     fn covers(&self, original: &Self) -> bool {
-        let reaches = match self.identity {
-            Some(_) => self.issued_through >= original.issued_through,
-            None => original.expires_in_s.saturating_sub(self.expires_in_s) <= EXPIRY_TOLERANCE_S,
-        };
-        self.complete && reaches
+        self.complete
+            && self.issued_through >= original.issued_through
+            && original.expires_in_s.saturating_sub(self.expires_in_s) <= EXPIRY_TOLERANCE_S
     }
 
     async fn send(&self, cell: &ApiClient) -> Result<(), OperatorError> {
@@ -48,21 +51,50 @@ impl Revocation {
             .expires_in_s
             .clamp(1, limits::REVOCATION_KEPT_MAX.as_secs());
         let kept = format!("{seconds}s");
-        let body = json!({ "identity": self.identity, "token": self.token, "for": kept });
-        cell.post("/v1/revoke", &body).await.map(drop)
+        let mut body = json!({ "identity": self.identity, "token": self.token, "for": kept });
+        let inexact = body.clone();
+        body["issued_through"] = self.issued_through.into();
+        match cell.post("/v1/revoke", &body).await {
+            // Version 0.3.0 rejects the field, and can only revoke all earlier tokens.
+            Err(OperatorError::Refused { status: 400, .. }) => {
+                cell.post("/v1/revoke", &inexact).await
+            }
+            result => result,
+        }
+        .map(drop)
+    }
+
+    async fn lift(&self, cell: &ApiClient) -> Result<(), OperatorError> {
+        let body = json!({ "identity": self.identity, "token": self.token });
+        match cell.post("/v1/lift-revocation", &body).await {
+            // It has expired, or an operator has lifted it too.
+            Err(OperatorError::Refused { status: 404, .. }) => Ok(()),
+            result => result.map(drop),
+        }
     }
 }
 
-/// Returns the number of revocations that the new cell lacked.
+/// Makes the new cell's revocations equal to the old cell's, and returns how many have changed.
 pub(super) async fn repeat(old: &ApiClient, new: &ApiClient) -> Result<usize, OperatorError> {
-    let known = read(new).await?;
+    // The new cell is read first, so that a revocation which reaches both meanwhile is not lifted.
+    let copies = read(new).await?.into_iter();
     let mut missing = read(old).await?;
-    missing.retain(|target, it| !known.get(target).is_some_and(|copy| copy.covers(it)));
+    let (excess, copies): (Vec<_>, Vec<_>) =
+        copies.partition(|(target, copy)| copy.exceeds(missing.get(target)));
+    let copies = BTreeMap::from_iter(copies);
+    for chunk in excess.chunks(IN_FLIGHT_MAX) {
+        try_join_all(chunk.iter().map(|(_, copy)| copy.lift(new))).await?;
+    }
+    let lifted = excess
+        .iter()
+        .filter(|(target, _)| !missing.contains_key(target))
+        .count();
+    missing.retain(|target, it| !copies.get(target).is_some_and(|copy| copy.covers(it)));
     let missing = Vec::from_iter(missing.into_values());
     for chunk in missing.chunks(IN_FLIGHT_MAX) {
         try_join_all(chunk.iter().map(|it| it.send(new))).await?;
     }
-    Ok(missing.len())
+    Ok(lifted + missing.len())
 }
 
 async fn read(cell: &ApiClient) -> Result<BTreeMap<Target, Revocation>, OperatorError> {

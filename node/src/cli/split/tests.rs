@@ -53,19 +53,23 @@ async fn the_new_cell_accepts_only_after_it_has_the_missing_revocations() {
     });
     let mut new = json!({
         "/v1/fences": fences("arriving"),
-        "/v1/revocations": { "revocations": [revoked("a&", 1), revoked("b\n", 1)] },
+        "/v1/revocations": {
+            "revocations": [revoked("a&", 1), revoked("b\n", 1), revoked("lifted", 1)],
+        },
+        "/v1/lift-revocation": {},
         "/v1/accept-split": {},
     });
     let expected = [
         json!({ "ticket": "T" }),
-        json!({ "identity": "b\n", "token": null, "for": "9s" }),
+        json!({ "identity": "lifted", "token": null }),
+        json!({ "identity": "b\n", "token": null, "for": "9s", "issued_through": 2 }),
         json!({ "receipt": "R" }),
     ];
     let old = cell(&posts, old).await;
     let failed = finish(&old, &cell(&posts, new.clone()).await).await;
     let error = failed.unwrap_err().to_string();
     assert!(error.contains("repeat `roomcast split finish`"), "{error}");
-    assert_eq!(std::mem::take(&mut *posts.lock()), expected[..2]);
+    assert_eq!(std::mem::take(&mut *posts.lock()), expected[..3]);
 
     new["/v1/revoke"] = json!({});
     let text = finish(&old, &cell(&posts, new).await).await.unwrap();

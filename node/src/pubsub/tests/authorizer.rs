@@ -226,12 +226,12 @@ async fn a_token_renewal_removes_the_rooms_that_the_new_token_does_not_grant() {
         let answer = wire.ask(&renew(token)).await;
         assert_eq!(answer["error"]["code"], code, "{answer}");
     }
-    let answer = wire
-        .ask(&renew(token("ada", 3600, json!({ "team": "blue" }))))
-        .await;
-    assert_eq!(answer["ok"], true, "{answer}");
+    let renewal = renew(token("ada", 3600, json!({ "team": "blue" })));
+    wire.send(&format!("421{renewal}")).await;
     let left = wire.next().await;
     assert!(left.starts_with(r#"42["left",["team:red"]"#), "{left}");
+    let answer = wire.next().await;
+    assert!(answer.contains(r#""ok":true"#), "{answer}");
     assert_eq!(wire.ask(r#"["join","team:blue"]"#).await["ok"], true);
     let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
     let room = |room: &str| io.members(room, None, 10, false).0.count;

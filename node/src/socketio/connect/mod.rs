@@ -8,6 +8,8 @@
 //! (docs/internals/design.md, "How connections end").
 //!
 //! - `errors`: the rejections of a connect.
+//! - `failure`: ends a connect that has failed.
+//! - `late`: keeps an abandoned attempt from affecting the next one.
 //! - `memory`: bounds and counts the memory of `auth`.
 //! - `payload`: parses the payload of a CONNECT packet.
 //! - `queue`: lets resuming clients go before new ones.
@@ -15,6 +17,8 @@
 
 pub(super) mod admission;
 pub(super) mod errors;
+mod failure;
+pub(super) mod late;
 pub(super) mod memory;
 pub(super) mod payload;
 pub(super) mod queue;
@@ -22,12 +26,10 @@ pub(super) mod queue;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admission::{data_claim, too_many_rooms};
+use admission::data_claim;
 use bytes::Bytes;
-use errors::{
-    fenced, full, invalid_subscriber, overloaded, subscriber_error, token_revoked,
-    too_many_sessions,
-};
+use errors::{invalid_subscriber, subscriber_error};
+use failure::{AttachError, outcome};
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
 use roomcast_cluster::{
@@ -59,7 +61,6 @@ use super::handler::named_rooms::GrantedRooms;
 use super::handler::{
     Admission, ChannelOptions, ConnectRequest, Decision, Recovery, Rejection, Unadmitted,
 };
-use super::refusal::MEMORY_FULL_MESSAGE;
 use super::socket::Socket;
 use super::socket::extensions::ConnectionState;
 use crate::auth::{Authenticator, SessionToken};
@@ -80,6 +81,8 @@ pub(crate) struct Connecting {
     pub(crate) handler: SharedCallbacks,
     pub(crate) slot: Arc<Slot>,
     pub(super) connect_queue: Arc<ConnectQueue>,
+    /// The last entry of the namespace's group that this node had applied before OPEN.
+    pub(super) opened_at: u64,
 }
 
 /// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
@@ -110,9 +113,11 @@ pub(super) struct ConnectParams {
     /// The rooms that the client may be in, or `None` for any. A resume leaves the other rooms that
     /// the client had joined.
     pub(super) allowed: Option<Allowed>,
+    /// Whether the policy file applies to the client.
+    pub(super) has_policy: bool,
     /// Identifies the client's token, so that it can be revoked.
     pub(super) token: Option<Token>,
-    /// For a resume, the last entry that this node had applied when the client arrived.
+    /// An entry that this node had applied while the client still used the connection.
     pub(super) seen_index: Option<u64>,
     /// The session of the client's `pid`, with its generation when the client arrived.
     pub(super) seen_session: Option<(SocketId, u64)>,
@@ -136,6 +141,7 @@ impl ConnectParams {
             rooms: decision.rooms,
             named_rooms: decision.named_rooms,
             channel: decision.channel,
+            has_policy: decision.has_policy,
             allowed: decision.may_stay.map(|rooms| Allowed {
                 rooms: rooms.names,
                 prefixes: rooms.beginnings,
@@ -186,32 +192,13 @@ impl ConnectParams {
 /// An attached socket, its group, and whether it recovered a previous session.
 pub(super) type AttachedSocket = (Arc<LocalSocket>, Arc<Group>, bool);
 
-/// Why an admitted client did not get a socket.
-enum AttachError {
-    /// A temporary failure. The transport is closed.
-    Failed(OperationError),
-    /// The limit of this many namespaces has been reached.
-    NamespacesFull(u32),
-    /// The limit of this many durable subscribers has been reached.
-    SubscribersFull(u32),
-    /// The identity already has this many sessions.
-    TooManySessions(u32),
-    /// The token joins the client to more than this many rooms, or to a room whose name is too
-    /// long.
-    TooManyRooms(u32),
-    TokenRevoked,
-    /// The customer has its whole share of this node's connections.
-    CustomerFull,
-    /// The state has no memory for the session.
-    MemoryFull,
-    /// The namespace accepts no operations.
-    Fenced(Fence),
-}
-
-impl From<OperationError> for AttachError {
-    fn from(failure: OperationError) -> Self {
-        Self::Failed(failure)
-    }
+/// A resume that has failed, so that its client gets a new session.
+#[derive(Clone, Copy)]
+struct FailedResume {
+    reason: ResumeRefusal,
+    /// The session's generation before the resume.
+    generation: u64,
+    pid: Option<Pid>,
 }
 
 /// Returns those of `rooms` that the resume removed the session from.
@@ -224,26 +211,6 @@ fn lost_rooms(
         rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
     });
     rooms
-}
-
-/// Returns the metric label for the outcome of an admitted connect.
-fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
-    match attached {
-        Ok((_, _, true)) => "recovered",
-        Ok((_, _, false)) => "new",
-        Err(AttachError::NamespacesFull(_)) => "namespaces_full",
-        Err(AttachError::SubscribersFull(_)) => "subscribers_full",
-        Err(AttachError::TooManySessions(_)) => "too_many_sessions",
-        Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
-        Err(AttachError::TokenRevoked) => "token_revoked",
-        Err(AttachError::Fenced(fence)) => fence.code(),
-        Err(
-            AttachError::CustomerFull
-            | AttachError::MemoryFull
-            | AttachError::Failed(OperationError::Overloaded),
-        ) => "overloaded",
-        Err(AttachError::Failed(_)) => "unavailable",
-    }
 }
 
 impl Connecting {
@@ -262,7 +229,7 @@ impl Connecting {
             Err(message) => return self.reject_unadmitted(&invalid_subscriber(message), None),
         };
         let new_id = self.cluster.entropy().socket_id();
-        let Ok((seen_index, seen)) = self.previous_session(&payload, new_id).await else {
+        let Ok(seen) = self.previous_session(&payload).await else {
             metrics::connects("unavailable").increment(1);
             return self.fail(&OperationError::Unavailable.into(), None);
         };
@@ -294,17 +261,18 @@ impl Connecting {
         }
         let served_by = decision.served_by.take();
         let is_offered = payload.preference.is_granted(recovery, true);
-        let params = ConnectParams {
+        let mut params = ConnectParams {
             resumable: recoverable || is_offered && payload.meta,
             has_marker: !recoverable && is_offered && self.is_browser(),
             meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
             names_rooms: payload.named_rooms.is_some(),
-            seen_index,
+            seen_index: Some(self.opened_at).filter(|_| !is_planted("late-attempt-accepted")),
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         }
         .with_token(token.as_ref());
-        let (attached, before) = self.enter(&params, payload.previous, seen, new_id).await;
+        let entering = self.enter_unless_abandoned(&mut params, payload.previous, seen, new_id);
+        let (attached, before) = entering.await;
         metrics::connects(outcome(&attached)).increment(1);
         match attached {
             Ok(attached) => {
@@ -337,7 +305,8 @@ impl Connecting {
         }
         let _share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        let before = match previous.is_some() && params.allowed.is_some() {
+        let stores_removals = || self.group().features().has(Feature::StoredRemovals);
+        let before = match previous.is_some() && params.allowed.is_some() && !stores_removals() {
             true => self.rooms_before_resume(params, seen).await,
             false => Ok(Vec::new()),
         };
@@ -373,7 +342,8 @@ impl Connecting {
             .with_state(|state| decision.check(state.settings(), is_subscriber))
     }
 
-    /// Returns the rooms of the resumed session that the client's new rights may remove.
+    /// Returns the rooms of the resumed session that the client's new rights may remove. From
+    /// feature level 10 on, the session stores its removals instead.
     async fn rooms_before_resume(
         &self,
         params: &ConnectParams,
@@ -511,21 +481,18 @@ impl Connecting {
         self.slot.attached(socket).await;
     }
 
-    /// For a client that resumes, returns the last applied entry and the session of its `pid`.
+    /// Returns the session of the client's `pid`.
     async fn previous_session(
         &self,
         payload: &ConnectPayload,
-        new_id: SocketId,
-    ) -> Result<(Option<u64>, Option<Arc<Session>>), ReadFailure> {
-        let Some(previous) = &payload.previous else {
-            return Ok((None, None));
+    ) -> Result<Option<Arc<Session>>, ReadFailure> {
+        let Some(pid) = payload.previous.and_then(|previous| previous.pid) else {
+            return Ok(None);
         };
-        // No session has the new ID, so without a `pid` the query only reads the position.
-        let query = previous
-            .pid
-            .map_or(FindSession::Id(new_id), FindSession::Pid);
-        let (position, session) = self.group().query_for(&self.namespace, query).await?;
-        Ok((Some(position.index), session))
+        let query = self
+            .group()
+            .query_for(&self.namespace, FindSession::Pid(pid));
+        Ok(query.await?.1)
     }
 
     /// Returns the generation of the client's session, or 0 if this node knows none. Admission can
@@ -564,7 +531,11 @@ impl Connecting {
                 }
                 Err(reason) => {
                     metrics::resumes(reason.word()).increment(1);
-                    rejection = Some((reason, generation));
+                    rejection = Some(FailedResume {
+                        reason,
+                        generation,
+                        pid: previous.pid,
+                    });
                 }
             }
         }
@@ -622,6 +593,8 @@ impl Connecting {
             seen_index: params.seen_index,
             subscriber,
             manual: params.manual,
+            has_meta: params.meta.is_some(),
+            has_policy: params.has_policy,
             allowed: params.allowed.clone(),
             now_s: unix_time().as_secs(),
             token_data: params
@@ -639,26 +612,27 @@ impl Connecting {
         {
             (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
             (Attached::NotRecovered(reason), _) => Ok(Err(reason)),
-            (Attached::Refused(Refusal::Stale), _) => {
-                tracing::debug!("a late resume would change the rooms or the token of a session");
-                Err(OperationError::Unavailable.into())
-            }
+            (Attached::Refused(Refusal::Stale), _) => Err(AttachError::Late),
             (Attached::Refused(Refusal::Fenced(fence)), _) => Err(AttachError::Fenced(fence)),
             (Attached::Refused(_), _) => Ok(Err(ResumeRefusal::Invalid)),
             (Attached::Failed(failure), _) => Err(failure.into()),
         }
     }
 
-    /// `rejection` says why a resume has failed, and has the subscriber's generation before it.
     async fn connect(
         &self,
         params: &ConnectParams,
         named_rooms: &[String],
-        rejection: Option<(ResumeRefusal, u64)>,
+        rejection: Option<FailedResume>,
         id: SocketId,
         deadline: Instant,
     ) -> Result<AttachedSocket, AttachError> {
-        let (rejection, seen_generation) = rejection.unzip();
+        let dropped = rejection.filter(|it| it.reason == ResumeRefusal::Dropped);
+        let previous_pid = dropped
+            .and_then(|it| it.pid)
+            .map(|pid| pid.0.to_vec().into());
+        // Any other connect affects no existing session.
+        let may_be_late = params.subscriber.is_some() || params.identity.is_some();
         let pid = self.cluster.entropy().pid();
         let connect = Connect {
             id: id.0.to_vec().into(),
@@ -673,11 +647,13 @@ impl Connecting {
             manual: params.manual,
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
             token: params.token.clone(),
-            seen_index: rejection.and(params.seen_index),
-            seen_generation: seen_generation.unwrap_or_default(),
+            seen_index: params.seen_index.filter(|_| may_be_late),
+            seen_generation: rejection.map_or(0, |it| it.generation),
+            has_meta: params.meta.is_some(),
+            previous_pid: previous_pid.unwrap_or_default(),
         };
         let kind = Kind::Connect(connect);
-        let opening = params.opening(rejection);
+        let opening = params.opening(rejection.map(|it| it.reason));
         let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
         match self.submit_until(deadline, &kind, attach).await {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
@@ -701,12 +677,7 @@ impl Connecting {
             }
             (Attached::Refused(Refusal::Fenced(fence)), _) => Err(AttachError::Fenced(fence)),
             (Attached::Refused(Refusal::TokenRevoked), _) => Err(AttachError::TokenRevoked),
-            (Attached::Refused(Refusal::Stale), _) => {
-                tracing::debug!(
-                    "a newer connection has created or resumed this durable subscriber"
-                );
-                Err(OperationError::Unavailable.into())
-            }
+            (Attached::Refused(Refusal::Stale), _) => Err(AttachError::Late),
             (Attached::NotRecovered(_), _) => Err(OperationError::Unavailable.into()),
             (Attached::Refused(refusal), _) => {
                 tracing::warn!(?refusal, "the state machine rejected a connect");
@@ -766,6 +737,7 @@ impl Connecting {
             recoverable: params.recoverable,
             resumable: params.resumable,
             meta: params.meta.clone(),
+            has_policy: params.has_policy,
             pid,
             id,
             opening,
@@ -778,67 +750,6 @@ impl Connecting {
         self.authenticator
             .as_ref()?
             .unverified_subject(auth, &self.handshake)
-    }
-
-    /// Rejects the client or closes its transport, depending on the error.
-    fn fail(&self, error: &AttachError, identity: Option<String>) {
-        match *error {
-            AttachError::NamespacesFull(limit) => {
-                self.reject(
-                    &full("namespaces", "namespaces_max", limit, identity.is_some()),
-                    identity,
-                );
-            }
-            AttachError::SubscribersFull(limit) => {
-                self.reject(
-                    &full("subscribers", "subscribers_max", limit, identity.is_some()),
-                    identity,
-                );
-            }
-            AttachError::TooManySessions(limit) => self.reject(&too_many_sessions(limit), identity),
-            AttachError::TooManyRooms(limit) => self.reject(&too_many_rooms(limit), identity),
-            AttachError::Fenced(Fence::Closed) => self.reject(&fenced(Fence::Closed), identity),
-            AttachError::Fenced(fence) => {
-                fenced(fence).note(&self.namespace, identity);
-                self.slot.fail();
-                self.session.close(CloseReason::Draining);
-            }
-            AttachError::TokenRevoked => self.reject(&token_revoked(), identity),
-            AttachError::CustomerFull => {
-                let why = "the customer has reached the limit connections_per_customer";
-                self.close_overloaded(why, identity);
-            }
-            AttachError::MemoryFull => {
-                overloaded(MEMORY_FULL_MESSAGE).note(&self.namespace, identity);
-                self.session.close_for_full_memory();
-            }
-            AttachError::Failed(OperationError::Overloaded) => {
-                let why = "the Raft log has no capacity for this connect";
-                self.close_overloaded(why, identity);
-            }
-            AttachError::Failed(_) => self.session.close(CloseReason::NoQuorum),
-        }
-    }
-
-    /// Closes the connection, so that the client retries. Only `explain` shows the reason.
-    fn close_overloaded(&self, why: &str, identity: Option<String>) {
-        overloaded(why).note(&self.namespace, identity);
-        self.session.close(CloseReason::Overloaded);
-    }
-
-    fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
-        metrics::connects("rejected").increment(1);
-        self.reject(rejection, identity);
-    }
-
-    fn reject(&self, rejection: &Rejection, identity: Option<String>) {
-        rejection.note(&self.namespace, identity);
-        let messages = rejection.messages(self.cluster.parser(), &self.namespace);
-        self.slot.fail();
-        let frames = roomcast_cluster::connect_response(&self.session, messages);
-        if self.session.try_push(&frames).is_err() {
-            tracing::debug!("a rejected client disconnected before the error was sent");
-        }
     }
 }
 

@@ -52,7 +52,7 @@ pub(crate) struct Subscriber {
 }
 
 /// A client's reference to a previous session.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct PreviousSession {
     /// `None` if the client sent no valid `pid`.
     pub(crate) pid: Option<Pid>,

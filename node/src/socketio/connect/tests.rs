@@ -41,6 +41,7 @@ fn ann(issued_s: u64, id: &str) -> ConnectParams {
         data_from_token: false,
         meta: None,
         channel: None,
+        has_policy: false,
         seen_index: None,
         seen_session: None,
         identity: Some("ann".to_owned()),
@@ -77,6 +78,7 @@ async fn connect(
         ),
         handler,
         connect_queue: Arc::default(),
+        opened_at: 0,
     };
     let previous = previous.map(|socket| PreviousSession {
         pid: Some(socket.pid),

@@ -37,6 +37,7 @@ use crate::client_port::user_at;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
+use crate::socketio::connect::late::Opened;
 use crate::socketio::connect::memory::reserve_auth;
 use crate::socketio::connect::queue::ConnectQueue;
 use crate::socketio::handler::callbacks::SharedCallbacks;
@@ -193,6 +194,7 @@ impl Acceptor for Door {
             session.account().set_user(user);
         }
         let mut client = ClientConnection::new(clients, handshake, session);
+        client.opened = Opened::now(&clients.cluster);
         if client.session.sid().is_eio3()
             && let Err(reason) = client.connect_implicitly()
         {
@@ -218,6 +220,7 @@ pub(crate) struct ClientConnection {
     /// This connection's token bucket for [`Clients::connects`].
     connects: Bucket,
     acks: AckAllowance,
+    pub(crate) opened: Opened,
     /// Whether the client has left a namespace, or may have done so on another node.
     pub(crate) has_left: bool,
     /// Whether the main namespace was acknowledged without a socket.
@@ -317,8 +320,9 @@ impl Handler for ClientConnection {
                 Box::pin(sleep(limits::DRAIN_STEP)).await;
             }
         }
+        // Even a parse error keeps the sessions, because a proxy can damage or truncate a frame.
         for slot in self.slots.all() {
-            slot.end(disconnection(reason), reason.disconnect_reason());
+            slot.end(Disconnection::Away, reason.disconnect_reason());
         }
     }
 }
@@ -343,6 +347,7 @@ impl ClientConnection {
             connects_in_progress: Arc::new(Semaphore::new(limits::NAMESPACES_PER_SESSION_MAX)),
             connects: Bucket::default(),
             acks: AckAllowance::default(),
+            opened: Opened::default(),
             has_left: false,
             is_main_deferred: false,
         }
@@ -568,6 +573,7 @@ impl ClientConnection {
             customer: handler
                 .customer(&namespace)
                 .map(|it| (it, Arc::clone(&self.counted))),
+            opened_at: self.opened.index(self.clients.cluster.group_of(&namespace)),
             namespace,
             handler,
             slot,
@@ -591,15 +597,4 @@ fn repeat_connect_response(slot: &Slot) {
 fn violation() -> CloseReason {
     metrics::protocol_errors("socketio").increment(1);
     CloseReason::Violation
-}
-
-/// Maps a close reason to the fate of the sessions. A parse error ends them. After any other reason
-/// they can be recovered.
-fn disconnection(reason: CloseReason) -> Disconnection {
-    match reason {
-        CloseReason::ParseError | CloseReason::NotUtf8 => Disconnection::ByClient {
-            reason: "parse error",
-        },
-        _ => Disconnection::Away,
-    }
 }

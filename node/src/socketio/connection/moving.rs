@@ -32,6 +32,7 @@ use super::client::{ClientConnection, Clients};
 use super::slot::Slot;
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
+use crate::socketio::connect::late::Opened;
 use crate::socketio::connect::payload::ConnectPayload;
 use crate::socketio::connect::{ConnectParams, Connecting};
 use crate::socketio::handler::ServedBy;
@@ -135,6 +136,10 @@ impl Clients {
             return None;
         }
         client.has_left = true;
+        // Any other client can confirm its next CONNECT with a PONG.
+        if client.session.sid().is_eio3() {
+            client.opened = Opened::now(&self.cluster());
+        }
         client.defer_main_if_unserved();
         if let Some(partial) = moved.partial {
             client.assemble(partial)?;
@@ -221,6 +226,7 @@ impl Connecting {
             recoverable: moved.recoverable,
             resumable: moved.recoverable || moved.resumable,
             meta: moved.meta,
+            has_policy: moved.has_policy,
             ..ConnectParams::default()
         };
         let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
@@ -275,6 +281,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         backend: served_by.map_or_else(String::new, |by| by.backend.to_string()),
         channel: local.channel(),
         meta: local.meta.as_ref().map(|access| access.by_policy()),
+        has_policy: local.announces_removals_as_left(),
     }
 }
 

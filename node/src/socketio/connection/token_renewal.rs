@@ -192,10 +192,7 @@ impl Socket {
     /// Rejects a token that is known to be revoked. Apply repeats the check.
     pub(crate) async fn check_not_revoked(&self, key: &Token) -> Result<(), Refusal> {
         match self.is_revoked(key).await? {
-            true => Err(Refusal::new(
-                Code::Other("token_revoked"),
-                "the token was revoked",
-            )),
+            true => Err(Refusal::token_revoked()),
             false => Ok(()),
         }
     }

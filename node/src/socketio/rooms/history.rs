@@ -324,13 +324,17 @@ impl Socket {
     /// Formats the metadata fields of an event in the history of `room`, each after a comma. The
     /// text is empty if the client has not asked for metadata.
     pub(crate) fn history_meta(&self, room: &str, event: &StoredEvent) -> String {
+        let view = self.history_view(room, event);
+        view.map_or_else(String::new, |view| view.fields(&event.rooms, &event.source))
+    }
+
+    pub(super) fn history_view(&self, room: &str, event: &StoredEvent) -> Option<MetaView> {
         let own_rooms = || {
             let is_in = |target: &str| self.with_session(|of| of.is_in(target)) == Some(true);
             let mut rooms = event.rooms.clone();
             rooms.retain(|target| **target == *room || is_in(target));
             rooms
         };
-        let view = MetaView::of(&self.local, event, own_rooms);
-        view.map_or_else(String::new, |view| view.fields(&event.rooms, &event.source))
+        MetaView::of(&self.local, event, own_rooms)
     }
 }

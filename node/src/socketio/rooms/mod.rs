@@ -3,6 +3,7 @@
 //! - `query`: reads sockets, rooms and members.
 //! - `synchronous`: the same reads for applications, from this node's replica.
 //! - `history`: reads a room's events in pages.
+//! - `page_fit`: fits a page of history to what its client can receive.
 //! - `join_replay`: joins with a starting point.
 //! - `boundary`: offsets that lie between two events.
 //! - `follow`: streams events and lifecycle records.
@@ -14,6 +15,7 @@ pub(crate) mod boundary;
 pub(super) mod follow;
 pub(super) mod history;
 pub(super) mod join_replay;
+mod page_fit;
 mod page_memory;
 pub(super) mod query;
 pub(super) mod room_token;

@@ -17,14 +17,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use extensions::{ConnectionState, Extensions};
-use roomcast_cluster::{Cluster, Group, LocalSocket, offset, socket_ref};
+use roomcast_cluster::{Cluster, Completed, Group, LocalSocket, offset, socket_ref};
 use roomcast_engine::{CloseReason, Handshake};
+use roomcast_proto::command::leave::Cause;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
-use roomcast_state::Session;
 use roomcast_state::queries::FindSession;
+use roomcast_state::{Feature, Session};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::Serialize;
@@ -275,20 +276,48 @@ impl Socket {
         self.operation(Kind::Join(join))
     }
 
-    /// Leaves rooms without a notice, because the caller informs the client.
+    /// Leaves rooms without a notice, because the client has asked for it.
     pub(crate) fn leave_silently(&self, rooms: impl Rooms) -> Operation {
-        let rooms = rooms.into_names();
-        let silent = self.local.expect_leave(&rooms);
-        self.leave(rooms).silenced_by(silent)
+        self.leave_because(rooms.into_names(), Cause::Client)
+    }
+
+    /// Leaves rooms that the policy no longer allows, and sends `left` at that position. If the
+    /// leave fails, the connection is closed, and the client's resume removes the rooms.
+    pub(crate) fn leave_forbidden(&self, rooms: Vec<String>) {
+        let socket = self.clone();
+        let is_stored = self.group.features().has(Feature::StoredRemovals);
+        let leave = self.leave_because(rooms.clone(), Cause::Permission);
+        leave.issue(move |result, _| match result {
+            Ok(Completed { offset, .. }) if is_stored => {
+                let at = Position::new(offset.index, offset.op);
+                (socket.local).announce_lost_permission(at, &rooms, offset.epoch);
+            }
+            Ok(_) => socket.emit_left(rooms),
+            Err(_) => socket.close_for_retry(),
+        });
+    }
+
+    /// Sends `left` as a logged event, for a change that the session does not store.
+    pub(crate) fn emit_left(&self, rooms: Vec<String>) {
+        if !rooms.is_empty() {
+            self.emit("left", (rooms,)).forget();
+        }
+    }
+
+    fn leave_because(&self, rooms: Vec<String>, cause: Cause) -> Operation {
+        let silent = (cause != Cause::Server).then(|| self.local.expect_leave(&rooms));
+        let leave = Leave {
+            socket: Some(socket_ref(&self.local)),
+            rooms,
+            cause: cause.into(),
+        };
+        self.operation(Kind::Leave(leave))
+            .silenced_by(silent.flatten())
     }
 
     /// Leaves rooms. A client that has asked for metadata is notified.
     pub fn leave(&self, rooms: impl Rooms) -> Operation {
-        let leave = Leave {
-            socket: Some(socket_ref(&self.local)),
-            rooms: rooms.into_names(),
-        };
-        self.operation(Kind::Leave(leave))
+        self.leave_because(rooms.into_names(), Cause::Server)
     }
 
     /// Records that the client has processed all events up to `offset`.

@@ -164,6 +164,7 @@ impl GroupState {
             Kind::Renew(renew) => self.renew(ctx, &renew),
             Kind::Join(join) => self.join(ctx, join, effects),
             Kind::TrimReplay(trim) => self.trim_replay(ctx, &trim),
+            Kind::Trial(trial) => self.record_trial(ctx, &trial),
             Kind::Leave(leave) => self.leave(ctx, leave, effects),
             Kind::Publish(publish) => self.publish(ctx, publish, effects),
             Kind::Away(away) => self.away(ctx, away, effects),

@@ -62,7 +62,11 @@ impl GroupState {
         if !(connect.end_subscriber && replaced.is_some()) {
             self.admit_connect(&connect, &rooms)?;
         }
-        let loss = self.subscriber_loss(&connect);
+        self.check_not_late(&connect, &evicted)?;
+        let (loss, failures) = (
+            self.subscriber_loss(&connect),
+            self.inherited_failures(&connect),
+        );
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
 
@@ -94,6 +98,8 @@ impl GroupState {
             session.subscription = Some(Box::new(subscription));
         }
         session.data_from_token &= self.log.has(Feature::UntrustedUsers);
+        session.has_meta &= self.log.has(Feature::StoredRemovals);
+        session.failures = failures;
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
@@ -157,10 +163,23 @@ impl GroupState {
         else {
             return Ok(None);
         };
-        if self.is_late(session, connect.seen_index, connect.seen_generation) {
+        let seen = (connect.seen_index, connect.seen_generation);
+        if self.is_late(session, session.attached_at(), seen) {
             return Err(Refusal::Stale);
         }
         Ok(Some(session.id))
+    }
+
+    /// Rejects a connect that would evict the session of its client's next attempt.
+    fn check_not_late(
+        &self,
+        connect: &command::Connect,
+        evicted: &[SocketId],
+    ) -> Result<(), Refusal> {
+        let mut sessions = evicted.iter().map(|id| &self.sessions[id]);
+        let is_late = self.log.has(Feature::LateAttempts)
+            && sessions.any(|it| self.is_late(it, it.attached_at(), (connect.seen_index, 0)));
+        if is_late { Err(Refusal::Stale) } else { Ok(()) }
     }
 
     /// Returns why the subscriber that a connect starts again has lost its events, if it has.

@@ -6,6 +6,11 @@
 //! Readers are then treated as after a restore, except that a session without an offset is
 //! recovered. Moving all disks thus loses no session. Events within the copies keep their offsets.
 //! The server accepts their positions under the new epoch too.
+//!
+//! If damage has caused the rollback, acknowledged entries may be missing, and no node knows their
+//! rooms. Every read that spans the new epoch's entry then reports a gap. An ordinary session is
+//! not recovered. A durable subscriber keeps its events and gets a new pid, by which an unmodified
+//! client notices the loss. A stream delivers the retained events, and then the gap.
 
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::Position;

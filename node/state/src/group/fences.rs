@@ -57,6 +57,7 @@ impl GroupState {
             Kind::Away(_)
             | Kind::Disconnect(_)
             | Kind::TrimReplay(_)
+            | Kind::Trial(_)
             | Kind::AcknowledgeAll(_)
             | Kind::LoseEvent(_)
             | Kind::Revoke(_)

@@ -88,8 +88,9 @@ impl GroupState {
             };
             let has_gap = |room: &str| {
                 start_of(room).is_none_or(|after| {
-                    Some(after) < session.member_since(room)
-                        && after < namespace.complete_after(room)
+                    after < self.log.lost_before()
+                        || Some(after) < session.member_since(room)
+                            && after < namespace.complete_after(room)
                 })
             };
             let is_complete = !rooms.iter().any(|room| has_gap(room));

@@ -12,6 +12,7 @@
 //! - `connect`, `resume`: create a session, or give it a new owner.
 //! - `sessions`: how sessions go away and end, revocations, and the lifecycle records.
 //! - `closures`: closing the many sessions that one operation selects.
+//! - `trials`: the events that a client may be unable to receive.
 //! - `tokens`: token renewal, and the grants of room tokens.
 //! - `rooms`, `join_replay`: join, leave, and the server's operations on many sockets.
 //! - `publish`, `evictions`: new events, and the size limits.
@@ -61,6 +62,7 @@ mod snapshot;
 pub mod thin;
 mod timers;
 mod tokens;
+mod trials;
 
 use bytes::Bytes;
 use prost::Message;

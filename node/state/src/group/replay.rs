@@ -120,7 +120,8 @@ pub enum FollowItem {
 /// The result of reading from a cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FollowPage {
-    /// Items after the cursor were dropped. Everything after this position is still retained.
+    /// Items after the cursor were dropped or lost. Everything after this position is still
+    /// retained.
     Gap(Position),
     /// The first items after the cursor, or all of them.
     Told {
@@ -218,7 +219,7 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = self.namespaces.complete_after(namespace, room);
+        let last_dropped = self.room_complete_after(namespace, room);
         let track = found
             .and_then(|namespace| namespace.rooms.get(room))
             .map(|room| &room.track);
@@ -265,6 +266,12 @@ impl GroupState {
         }
     }
 
+    /// Returns the position after which no event of a room is missing.
+    fn room_complete_after(&self, namespace: &str, room: &str) -> Position {
+        let last_dropped = self.namespaces.complete_after(namespace, room);
+        last_dropped.max(self.log.lost_before())
+    }
+
     /// Returns the newest `limit` events of a room before a position. `more` says that older events
     /// are retained, and `through` is the `before` of the next page.
     #[must_use]
@@ -276,7 +283,7 @@ impl GroupState {
         limit: usize,
     ) -> HistoryPage {
         let found = self.namespaces.get(namespace);
-        let last_dropped = self.namespaces.complete_after(namespace, room);
+        let last_dropped = self.room_complete_after(namespace, room);
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
         let hidden = found.map_or(Position::ZERO, |it| it.events.last_hidden(room));
         let mut older = track.into_iter().flat_map(|track| {
@@ -332,7 +339,12 @@ impl GroupState {
         }
         let events = self.events_after(query, cursor.after);
         let records = self.records_from(query, cursor.record);
-        let ends = [events.through, records.through];
+        let loss = Some(self.log.lost_before()).filter(|loss| cursor.after < *loss);
+        let ends = [
+            events.through,
+            records.through,
+            loss.map(Position::previous),
+        ];
         let through = ends.into_iter().flatten().min();
         let through = through.unwrap_or(self.position());
         let mut items: Vec<FollowItem> = events.items.into_iter().map(FollowItem::Event).collect();
@@ -351,6 +363,9 @@ impl GroupState {
             }
         }
         items.retain(|item| item.position() <= through);
+        if let Some(loss) = loss.filter(|_| items.is_empty()) {
+            return FollowPage::Gap(loss);
+        }
         items.sort_by_key(FollowItem::position);
         FollowPage::Told {
             items,

@@ -8,28 +8,22 @@
 //!
 //! # Delayed entries
 //!
-//! An entry can be delayed until after its client has connected again. Each entry therefore names
-//! the session's generation that its node saw. A connect or resume also names the last entry that
-//! the node had applied when the client arrived. If the session was created or resumed after that,
-//! apply decides by the rules below. A rejection closes the transport like any temporary failure,
-//! so a client whose node merely lags connects again.
+//! An attempt can be delayed until after its client has connected again: in a proxy, in the node or
+//! on its way to the log. A connect or resume therefore names an entry that its node had applied
+//! while the client still used the connection (see `node/src/socketio/connect/late.rs`). A move
+//! names the session's generation instead. The operation is *late* if the session that it would
+//! take over, replace, end or evict was created or resumed after that. Apply rejects a late
+//! operation.
 //!
-//! - A move is rejected, and so is a durable subscriber's connect after a failed resume.
-//! - A resume is rejected if its permissions would remove rooms.
-//! - A resume with another token is rejected. That token may be the older one, and its revocation
-//!   would end the session.
-//! - Any other resume is accepted. The newer connection closes, and its client resumes again.
-//!
-//! A CONNECT packet has no sequence number, so a delay before it reaches a node is not detected. A
-//! durable subscriber without its current `pid` is identified only by its admission, so its node
-//! cannot name a generation. From feature level 7, the subscriber therefore stores the position of
-//! its last resume. A connect with `end: true` is not checked.
+//! Below feature level 10, only a durable subscriber stores the position of its last resume, and
+//! evictions are not checked. A late resume is then accepted if it keeps the rooms and the token.
 
 use std::sync::Arc;
 
 use roomcast_proto::command;
 use roomcast_proto::command::resume::Offset;
 use roomcast_types::ids::{Pid, Position, SocketId};
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::sessions::bytes16;
 use super::thin::Touch;
@@ -39,7 +33,7 @@ use crate::effects::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
 use crate::features::Feature;
 use crate::namespaces::NamespaceState;
 use crate::records::LifecycleKind;
-use crate::sessions::{Presence, ReplayPoint, Session, SubscriberName};
+use crate::sessions::{Presence, RemovalCause, ReplayPoint, Session, SubscriberName};
 
 /// Where a resumed session continues: after a position, and after a point of the join replay that
 /// follows it. The default point is the start of any replay.
@@ -71,38 +65,75 @@ impl GroupState {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
         };
-        // A delayed move must not take the session back from a newer connection. A delayed resume
-        // must not remove that connection's rooms or replace its token. Any other resume loses
-        // nothing, and is accepted because its node may merely lag.
         let session = &self.sessions[&socket];
-        let is_late = self.is_late(session, resume.seen_index, resume.generation);
-        if is_late && (resume.moved || restricted.is_some() || token.as_deref() != session.token())
-        {
+        let is_late = self.is_late_resume(session, resume);
+        let loses_something = restricted.is_some() || token.as_deref() != session.token();
+        if is_late && (resume.moved || loses_something || self.log.has(Feature::LateAttempts)) {
             return Err(Refusal::Stale);
         }
         // A late resume may be an earlier attempt of the client that is connected now.
         let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
-        let mut loss = self.unconfirmed_loss(session, resume);
-        let has_more_to_record = session.subscription.is_some() || session.replays.is_some();
-        if let Some(restricted) = restricted {
-            self.restrict(ctx.position, restricted, effects);
+        let loss = self.unconfirmed_loss(session, resume);
+        let loss = loss.filter(|_| !resume.moved && self.log.has(Feature::JoinReplays));
+        let left = restricted.map(|restricted| self.restrict(ctx.position, restricted, effects));
+        if !resume.moved {
+            self.begin_connection(ctx.position, &socket, (start, point), loss, resume);
+            let cause = match resume.has_policy {
+                true => RemovalCause::PermissionAtResume,
+                false => RemovalCause::Server,
+            };
+            if let Some(left) = left {
+                self.store_removal(ctx.position, &socket, &left, cause);
+            }
         }
-        let records_loss = !resume.moved && self.log.has(Feature::JoinReplays);
-        loss = loss.filter(|_| records_loss);
-        if has_more_to_record {
-            let session = self.sessions.get_mut(&socket);
-            if records_loss && let Some(subscription) = &mut session.subscription {
-                (subscription.resumed_at, subscription.loss) = (ctx.position, loss);
-            }
-            if let Some(replays) = &mut session.replays {
-                replays.resumed = point;
-            }
+        if self.sessions[&socket].replays.is_some()
+            && let Some(replays) = &mut self.sessions.get_mut(&socket).replays
+        {
+            replays.resumed = point;
         }
         let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
         if !resume.moved {
             self.replace_token(ctx.position, &socket, token, &resume.token_data);
         }
         Ok(OpResult::Resume(verdict))
+    }
+
+    /// Records what a client's new connection changes in its session. A move changes none of it.
+    fn begin_connection(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        (start, point): ReplayStart,
+        loss: Option<ResumeRefusal>,
+        resume: &command::Resume,
+    ) {
+        let (session, features) = (&self.sessions[socket], self.log.features());
+        let failures = self.failures_after_resume(session, (start, point));
+        let failures = failures.filter(|_| presents_pid(session, resume));
+        let received = self.cursor(socket).unwrap_or_default().min(start);
+        if let Some(pid) = self.pid_after_lost_writes(session) {
+            self.sessions.replace_pid(socket, pid);
+        }
+        let session = self.sessions.get_mut(socket);
+        session.failures = failures;
+        session.forget_removals(received);
+        session.has_meta = resume.has_meta && features.has(Feature::StoredRemovals);
+        if let Some(subscription) = &mut session.subscription
+            && features.has(Feature::JoinReplays)
+        {
+            (session.resumed_at, subscription.loss) = (position, loss);
+        } else if features.has(Feature::LateAttempts) {
+            session.resumed_at = position;
+        }
+    }
+
+    /// Returns a new pid for a session's first resume after the end of the log may have been lost.
+    /// It is derived from the previous one, and is therefore as secret.
+    fn pid_after_lost_writes(&self, session: &Session) -> Option<Pid> {
+        let loss = self.log.lost_before();
+        let previous = session.pid.filter(|_| session.attached_at() < loss)?;
+        let pid = Pid(xxh3_128_with_seed(&previous.0, loss.index).to_le_bytes());
+        self.sessions.by_pid(&pid).is_none().then_some(pid)
     }
 
     /// Does the backlog's work for the session to resume, so that the verdict does not depend on
@@ -185,10 +216,24 @@ impl GroupState {
         let resumed = restricted.as_ref().unwrap_or(session);
         if self.has_lost(resumed, namespace, start)
             || resumed.has_lost_replay(&namespace.rooms, start, point)
+            || !resume.moved && self.needs_new_session(session, start)
         {
             return Err(ResumeRefusal::Dropped);
         }
         Ok((session.id, (start, point), restricted))
+    }
+
+    /// Whether a replay after `start` would have a gap that only a durable subscriber continues
+    /// after: writes that damage may have destroyed, or an event that the client cannot receive.
+    pub(super) fn needs_new_session(&self, session: &Session, start: Position) -> bool {
+        let is_pending = |position: Position| {
+            let event = self.namespaces[&session.namespace].events.get(position);
+            position > start && event.is_some_and(|it| !it.is_deleted && session.is_recipient(it))
+        };
+        let failures = session.delivery_failures();
+        session.subscription.is_none()
+            && (start < self.log.lost_before()
+                || failures.is_some_and(|it| it.preventing_recovery().any(is_pending)))
     }
 
     /// Returns where the replay starts. That is the client's offset, unless the offset is missing,
@@ -381,8 +426,14 @@ impl GroupState {
         session.restricted(&AllowedRooms::new(allowed), &namespace.events, resume.now_s)
     }
 
-    /// Replaces a session with its restricted copy, with all the side effects of a leave.
-    fn restrict(&mut self, position: Position, restricted: Session, effects: &mut Vec<Effect>) {
+    /// Replaces a session with its restricted copy, with all the side effects of a leave. Returns
+    /// the rooms that it has left.
+    fn restrict(
+        &mut self,
+        position: Position,
+        restricted: Session,
+        effects: &mut Vec<Effect>,
+    ) -> Vec<Arc<str>> {
         let (socket, owner) = (restricted.id, restricted.owner);
         let name = Arc::clone(&restricted.namespace);
         let before = self.sessions.get_mut(&socket).rooms().cloned();
@@ -397,7 +448,7 @@ impl GroupState {
         }
         self.update_leavers(&socket);
         if left.is_empty() {
-            return;
+            return left;
         }
         let session = Arc::clone(&self.sessions[&socket]);
         self.producers.route_leaves(&session, &left);
@@ -407,37 +458,51 @@ impl GroupState {
             socket,
             owner,
             namespace: name,
-            rooms: left,
+            rooms: left.clone(),
         });
+        left
     }
 
-    /// Whether a session was created or resumed after the state that an operation's node had seen.
+    fn is_late_resume(&self, session: &Session, resume: &command::Resume) -> bool {
+        // A client that has the pid has begun this attempt after the session's connect.
+        let changed_at = match presents_pid(session, resume) && self.log.has(Feature::LateAttempts)
+        {
+            true => session.resumed_at,
+            false => session.attached_at(),
+        };
+        self.is_late(session, changed_at, (resume.seen_index, resume.generation))
+    }
+
+    /// Whether a session has changed its connection after the entry, or since the generation, that
+    /// an operation's node had seen.
     pub(super) fn is_late(
         &self,
         session: &Session,
-        seen_index: Option<u64>,
-        seen_generation: u64,
+        changed_at: Position,
+        (seen_index, seen_generation): (Option<u64>, u64),
     ) -> bool {
-        // A node cannot look up a subscriber's generation by name before the admission.
-        let resumed_at = session.subscription.as_ref().map(|it| it.resumed_at);
-        let changed_at = session.connected_at.max(resumed_at.unwrap_or_default());
         let is_newer = seen_index.is_some_and(|seen| changed_at.index > seen)
             || ![0, session.generation].contains(&seen_generation);
         is_newer && self.log.has(Feature::SafeResumes)
     }
 
-    /// Returns a subscriber's loss, unless the client has received something of its new session.
+    /// Returns a subscriber's loss, unless the client has received something from after it.
     /// The connection that reported the loss may have broken before the report arrived.
     fn unconfirmed_loss(
         &self,
         session: &Session,
         resume: &command::Resume,
     ) -> Option<ResumeRefusal> {
-        let loss = session.subscription.as_ref()?.loss?;
+        let subscription = session.subscription.as_ref()?;
+        if session.attached_at() < self.log.lost_before() {
+            return Some(ResumeRefusal::Dropped);
+        }
+        let loss = subscription.loss?;
+        let lost_at = session.connected_at.max(self.log.lost_before());
         let has_offset = matches!(resume.offset, Some(Offset::Known(known))
             if self.has_offset(known.epoch, known.index)
-                && Position::new(known.index, known.op) >= session.connected_at);
-        let has_received = self.cursor(&session.id) > Some(session.connected_at);
+                && Position::new(known.index, known.op) >= lost_at);
+        let has_received = self.cursor(&session.id) > Some(lost_at);
         Some(loss).filter(|_| !has_offset && !has_received)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_proto::command;
+use roomcast_proto::command::leave::Cause;
 use roomcast_types::ids::{Position, SocketId};
 
 use super::sessions::bytes16;
@@ -16,7 +17,7 @@ use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
 use crate::records::LifecycleKind;
-use crate::sessions::{Closure, OpenInterval, Session};
+use crate::sessions::{Closure, OpenInterval, RemovalCause, Session};
 use crate::work::LOOKUPS_PER_UNIT;
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
@@ -145,16 +146,39 @@ impl GroupState {
             return Ok(OpResult::Done);
         }
         let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
-        self.remove_from_rooms(ctx.position, &id, &left, effects);
+        let cause = match leave.cause() {
+            Cause::Client => None,
+            Cause::Server => Some(RemovalCause::Server),
+            Cause::Permission => Some(RemovalCause::Permission),
+        };
+        self.remove_from_rooms(ctx.position, &id, &left, cause, effects);
         Ok(OpResult::Done)
     }
 
-    /// Removes a session from rooms that it is in. Does nothing if `left` is empty.
+    /// Stores a removal that the client has not requested, until the client knows of it.
+    pub(super) fn store_removal(
+        &mut self,
+        position: Position,
+        socket: &SocketId,
+        rooms: &[Arc<str>],
+        cause: RemovalCause,
+    ) {
+        if self.log.has(Feature::StoredRemovals) {
+            let cursor = self.cursor(socket).unwrap_or_default();
+            let session = self.sessions.get_mut(socket);
+            session.forget_removals(cursor);
+            session.add_removal(position, rooms, cause);
+        }
+    }
+
+    /// Removes a session from rooms that it is in. Does nothing if `left` is empty. `cause` is
+    /// `None` if the client has requested the leave.
     fn remove_from_rooms(
         &mut self,
         position: Position,
         socket: &SocketId,
         left: &[String],
+        cause: Option<RemovalCause>,
         effects: &mut Vec<Effect>,
     ) {
         if left.is_empty() {
@@ -177,6 +201,9 @@ impl GroupState {
             session.close(room, position, last_event, newest);
         }
         self.prune(socket);
+        if let Some(cause) = cause {
+            self.store_removal(position, socket, &rooms, cause);
+        }
         let session = Arc::clone(&self.sessions[socket]);
         self.producers.route_leaves(&session, &rooms);
         self.record_leaves(position, &session, &rooms);
@@ -267,7 +294,8 @@ impl GroupState {
                 .expect("the session was just selected");
             let left = distinct(&leave.rooms, |room| session.is_in(room));
             let left: Vec<String> = left.into_iter().map(str::to_owned).collect();
-            self.remove_from_rooms(ctx.position, &id, &left, effects);
+            let cause = Some(RemovalCause::Server);
+            self.remove_from_rooms(ctx.position, &id, &left, cause, effects);
         }
         Ok(OpResult::Done)
     }

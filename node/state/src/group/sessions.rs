@@ -132,7 +132,10 @@ impl GroupState {
         if !self.log.has(Feature::Permissions) || revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
-        let issued_s = revoke.issued_s.max(self.newest_token_s(whose));
+        let issued_s = match revoke.is_exact && self.log.has(Feature::ExactRevocations) {
+            true => revoke.issued_s,
+            false => revoke.issued_s.max(self.newest_token_s(whose)),
+        };
         let (revoked, ended) = self.resolve_revocation(whose, issued_s)?;
         // A user must not escape a revocation by opening many sessions.
         if ended.len() > AFFECTED_MAX && !self.log.has(Feature::UntrustedUsers) {

@@ -76,6 +76,7 @@ const PARTS: &[Part] = &[
     part!(Format::FIRST, state: write_namespaces, read_namespaces),
     part!(Feature::MemoryBudgets, settings: write_memory_budgets, read_memory_budgets),
     part!(Feature::MemoryBudgets, state: write_reserved_pins, read_reserved_pins),
+    part!(Feature::LostWrites, log: write_lost_writes, read_lost_writes),
 ];
 
 /// Returns the format that a feature level writes. A level without a part of its own keeps the

@@ -9,7 +9,7 @@ mod identity;
 mod lineage;
 
 use roomcast_proto::command;
-use roomcast_types::ids::{GroupId, NodeId};
+use roomcast_types::ids::{GroupId, NodeId, Position};
 
 pub use self::bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub(crate) use self::identity::GroupIdentity;
@@ -54,7 +54,18 @@ impl Wire for WallClock {
     }
 }
 
-/// What is known of the log as a whole. A thin gateway has all of it.
+/// The latest rollback in which damage may have destroyed acknowledged entries.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct LostWrites {
+    /// See [`command::NewEpoch::loss`].
+    id: u64,
+    /// The entry that follows the missing ones.
+    position: Position,
+}
+
+wire_struct! { LostWrites { id, position } }
+
+/// What is known of the log as a whole. A thin gateway has all of it except `lost_writes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LogHead {
     /// The index of the last applied entry.
@@ -69,6 +80,7 @@ pub(crate) struct LogHead {
     /// The features that all members are known to support.
     features: Features,
     assigned_node: GivenNode,
+    lost_writes: LostWrites,
 }
 
 impl LogHead {
@@ -144,6 +156,11 @@ impl LogHead {
         self.lineage.kept_epoch(index)
     }
 
+    /// Returns the position before which events of any room may be missing, or zero.
+    pub(crate) fn lost_before(&self) -> Position {
+        self.lost_writes.position
+    }
+
     /// Moves to the next entry.
     pub(crate) fn advance(&mut self, index: u64, command: &command::Command) {
         self.index = index;
@@ -200,6 +217,10 @@ impl LogHead {
         self.lineage
             .branch(previous, new.shared_through, self.index);
         self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
+        if self.has(Feature::LostWrites) && ![0, self.lost_writes.id].contains(&new.loss) {
+            let (id, position) = (new.loss, Position::new(self.index, 0));
+            self.lost_writes = LostWrites { id, position };
+        }
         true
     }
 
@@ -272,6 +293,15 @@ impl LogHead {
 
     pub(crate) fn read_assigned_node(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.assigned_node = Wire::get(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_lost_writes(&self, out: &mut ValueWriter) {
+        self.lost_writes.put(out);
+    }
+
+    pub(crate) fn read_lost_writes(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
+        self.lost_writes = Wire::get(from)?;
         Ok(())
     }
 

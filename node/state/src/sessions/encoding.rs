@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_types::ids::{Pid, SocketId};
+use roomcast_types::ids::{Pid, Position, SocketId};
 
 use super::join_replays::JoinReplays;
 use super::session::{ClosedInterval, OpenInterval, Presence, Session};
@@ -14,6 +14,15 @@ use crate::effects::ResumeRefusal;
 use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::rooms::RoomNumbers;
+
+/// The bits of a session's flags. Below feature level 10 only the first is ever set, so the byte is
+/// the flag that older snapshots and gateways have in its place.
+const MANUAL: u8 = 1;
+const HAS_META: u8 = 2;
+/// Each of these announces a field that follows the flags.
+const WAS_RESUMED: u8 = 4;
+const HAS_REMOVALS: u8 = 8;
+const HAS_FAILURES: u8 = 16;
 
 /// Writes a session.
 pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &RoomNumbers<'_>) {
@@ -26,13 +35,17 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
         status,
         recoverable,
         connected_at,
+        resumed_at,
         generation,
         owner,
         presence,
         since_ms,
         cursor,
         held,
-        manual,
+        manual: _,
+        has_meta: _,
+        removals: _,
+        failures: _,
         subscription,
         token,
         data_from_token,
@@ -63,8 +76,10 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
     out.int(*since_ms);
     out.position(*cursor);
     out.option(*held, ValueWriter::position);
-    out.flag(*manual);
-    out.option(subscription.as_deref(), write_subscription);
+    write_flagged(out, session);
+    out.option(subscription.as_deref(), |out, subscription| {
+        write_subscription(out, subscription, *resumed_at);
+    });
     if out.format.has(Feature::Permissions) {
         out.option(token.as_deref(), |out, token| token.put(out));
     }
@@ -78,6 +93,43 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
     }
     out.position(*lost_through);
     write_memberships(out, (open, closed), numbers);
+}
+
+/// Writes the flags, and the fields that they announce.
+fn write_flagged(out: &mut ValueWriter, session: &Session) {
+    // A durable subscriber's resume is written with its subscription.
+    let was_resumed = session.resumed_at != Position::ZERO && session.subscription.is_none();
+    let flags = [
+        (MANUAL, session.manual),
+        (HAS_META, session.has_meta),
+        (WAS_RESUMED, was_resumed),
+        (HAS_REMOVALS, session.removals.is_some()),
+        (HAS_FAILURES, session.failures.is_some()),
+    ];
+    out.byte(
+        flags
+            .iter()
+            .map(|(bit, is_set)| bit * u8::from(*is_set))
+            .sum(),
+    );
+    if was_resumed {
+        out.position(session.resumed_at);
+    }
+    session.removals.iter().for_each(|it| it.put(out));
+    session.failures.iter().for_each(|it| it.put(out));
+}
+
+/// Reads the field that a flag announces.
+fn read_flagged<T: Wire>(from: &mut ValueReader<'_>, flag: u8) -> Decoded<Option<T>> {
+    (flag != 0).then(|| T::get(from)).transpose()
+}
+
+fn read_flags(from: &mut ValueReader<'_>) -> Decoded<u8> {
+    let flags = from.byte()?;
+    match flags < 2 * HAS_FAILURES {
+        true => Ok(flags),
+        false => Err(SnapshotError::Invalid("a session's flags")),
+    }
 }
 
 fn write_memberships(
@@ -106,12 +158,11 @@ fn write_memberships(
     }
 }
 
-fn write_subscription(out: &mut ValueWriter, subscription: &Subscription) {
+fn write_subscription(out: &mut ValueWriter, subscription: &Subscription, resumed_at: Position) {
     // `pinned_bytes` is recomputed from the events.
     let Subscription {
         name,
         start,
-        resumed_at,
         loss,
         pinned,
         pinned_bytes: _,
@@ -121,7 +172,7 @@ fn write_subscription(out: &mut ValueWriter, subscription: &Subscription) {
     out.count(pinned.len());
     pinned.iter().for_each(|at| out.position(*at));
     if out.format.has(Feature::JoinReplays) {
-        out.position(*resumed_at);
+        out.position(resumed_at);
         out.byte(match loss {
             None => 0,
             Some(ResumeRefusal::Limit) => 1,
@@ -130,11 +181,14 @@ fn write_subscription(out: &mut ValueWriter, subscription: &Subscription) {
     }
 }
 
-fn read_subscription(from: &mut ValueReader<'_>) -> Result<Subscription, SnapshotError> {
+fn read_subscription(
+    from: &mut ValueReader<'_>,
+    resumed_at: &mut Position,
+) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?, None);
     subscription.pinned = from.list(ValueReader::position)?.into_iter().collect();
     if from.format.has(Feature::JoinReplays) {
-        subscription.resumed_at = from.position()?;
+        *resumed_at = from.position()?;
         subscription.loss = match from.byte()? {
             0 => None,
             1 => Some(ResumeRefusal::Limit),
@@ -158,6 +212,7 @@ pub(crate) fn read_session(
     namespace: &Arc<str>,
     names: &[Arc<str>],
 ) -> Result<Session, SnapshotError> {
+    let (flags, mut resumed_at);
     let session = Session {
         id: SocketId(from.array()?),
         pid: from.option(|from| Ok(Pid(from.array()?)))?,
@@ -180,8 +235,16 @@ pub(crate) fn read_session(
         since_ms: from.int()?,
         cursor: from.position()?,
         held: from.option(ValueReader::position)?,
-        manual: from.flag()?,
-        subscription: from.option(read_subscription)?.map(Box::new),
+        manual: {
+            flags = read_flags(from)?;
+            resumed_at = read_flagged(from, flags & WAS_RESUMED)?.unwrap_or_default();
+            flags & MANUAL != 0
+        },
+        has_meta: flags & HAS_META != 0,
+        removals: read_flagged(from, flags & HAS_REMOVALS)?.map(Box::new),
+        failures: read_flagged(from, flags & HAS_FAILURES)?.map(Box::new),
+        subscription: (from.option(|from| read_subscription(from, &mut resumed_at))?).map(Box::new),
+        resumed_at,
         token: if from.format.has(Feature::Permissions) {
             from.option(Token::get)?.map(Box::new)
         } else {
@@ -197,24 +260,28 @@ pub(crate) fn read_session(
             false => None,
         },
         lost_through: from.position()?,
-        open: from.list(|from| {
-            Ok(OpenInterval {
-                room: read_room(from, names)?,
-                from: from.position()?,
-                by_server: from.format.has(Feature::Permissions) && from.flag()?,
-            })
-        })?,
-        closed: from.list(|from| {
-            Ok(ClosedInterval {
-                room: from.text()?,
-                from: from.position()?,
-                to: from.position()?,
-                last_inside: from.option(ValueReader::position)?,
-                by_server: from.format.has(Feature::Permissions) && from.flag()?,
-            })
-        })?,
+        open: from.list(|from| read_open_interval(from, names))?,
+        closed: from.list(read_closed_interval)?,
     };
     check_memberships(session)
+}
+
+fn read_open_interval(from: &mut ValueReader<'_>, names: &[Arc<str>]) -> Decoded<OpenInterval> {
+    Ok(OpenInterval {
+        room: read_room(from, names)?,
+        from: from.position()?,
+        by_server: from.format.has(Feature::Permissions) && from.flag()?,
+    })
+}
+
+fn read_closed_interval(from: &mut ValueReader<'_>) -> Decoded<ClosedInterval> {
+    Ok(ClosedInterval {
+        room: from.text()?,
+        from: from.position()?,
+        to: from.position()?,
+        last_inside: from.option(ValueReader::position)?,
+        by_server: from.format.has(Feature::Permissions) && from.flag()?,
+    })
 }
 
 fn check_memberships(session: Session) -> Result<Session, SnapshotError> {

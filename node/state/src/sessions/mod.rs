@@ -4,6 +4,8 @@
 //! - `index`, `by_namespace`: sessions by identity and token, and by namespace.
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `gaps`: whether a session has missed a dropped event.
+//! - `failures`: the events that a client has failed to receive.
+//! - `removals`: the removals from rooms that a client may not know of.
 //! - `join_replays`: what a session's joins with a starting point replay.
 //! - `subscribers`, `pins`: durable subscribers, and the events that they keep.
 //! - `copies`: the sessions on a thin gateway.
@@ -13,10 +15,12 @@ mod by_namespace;
 mod copies;
 mod cursors;
 mod encoding;
+mod failures;
 mod gaps;
 mod index;
 mod join_replays;
 mod pins;
+mod removals;
 mod session;
 mod subscribers;
 
@@ -32,9 +36,11 @@ pub(crate) use self::copies::Patch;
 pub use self::copies::copied_room_bytes;
 pub(crate) use self::cursors::Cursors;
 pub(crate) use self::encoding::{read_session, write_session};
+pub use self::failures::DeliveryFailures;
 use self::index::SessionIndex;
 pub use self::join_replays::ReplayPoint;
 pub(crate) use self::join_replays::ReplayedInterval;
+pub use self::removals::{Removal, RemovalCause};
 pub(crate) use self::session::{CLOSED_INTERVALS_MAX, OpenInterval};
 pub use self::session::{Member, Presence, Session};
 use self::subscribers::EndedByLimit;
@@ -212,6 +218,15 @@ impl SessionTable {
             self.get_mut(id).token = token;
             self.index.insert(&self.by_id[id]);
         }
+    }
+
+    /// Gives a session another pid, which no session may have yet.
+    pub(crate) fn replace_pid(&mut self, id: &SocketId, pid: Pid) {
+        if let Some(previous) = self.get_mut(id).pid.replace(pid) {
+            self.by_pid.remove(&previous);
+        }
+        let is_new = self.by_pid.insert(pid, *id).is_none();
+        debug_assert!(is_new, "the caller has checked the pid");
     }
 
     /// Adds a grant for a room that has none.

@@ -8,7 +8,9 @@ use roomcast_proto::command;
 use roomcast_types::ids::{Incarnation, Pid, Position, SocketId};
 
 use super::cursors::CursorKey;
+use super::failures::DeliveryFailures;
 use super::join_replays::JoinReplays;
+use super::removals::RemovalList;
 use super::subscribers::{SubscriberName, Subscription};
 use crate::access::{AllowedRooms, RoomGrant, Token};
 use crate::footprint;
@@ -44,6 +46,9 @@ pub struct Session {
     pub recoverable: bool,
     /// The position of its connect. Only a join can replay earlier events to it.
     pub connected_at: Position,
+    /// The position of the last resume, not counting moves. It stays zero below feature level 10,
+    /// or below level 7 for a durable subscriber.
+    pub(crate) resumed_at: Position,
     /// Incremented by each resume. Operations of an older generation are rejected.
     pub generation: u64,
     /// The incarnation that owns it, or owned it before it went away.
@@ -59,6 +64,12 @@ pub struct Session {
     /// If true, only the client's `ack` moves the cursor. It follows no owner, and a resume does
     /// not move it.
     pub manual: bool,
+    /// Whether the client asks for metadata. It stays false below feature level 10.
+    pub(crate) has_meta: bool,
+    /// Set if the client may not know of some removals from rooms.
+    pub(super) removals: Option<Box<RemovalList>>,
+    /// Set if the client may be unable to receive some events.
+    pub(crate) failures: Option<Box<DeliveryFailures>>,
     /// Set if the session is a durable subscriber.
     pub(crate) subscription: Option<Box<Subscription>>,
     /// The token that the client last authenticated with, if it can be revoked.
@@ -157,6 +168,7 @@ impl Session {
             status: None,
             recoverable: connect.recoverable,
             connected_at: position,
+            resumed_at: Position::ZERO,
             generation: 1,
             owner,
             presence: Presence::Connected,
@@ -164,6 +176,9 @@ impl Session {
             cursor: position,
             held: None,
             manual: connect.manual,
+            has_meta: connect.has_meta,
+            removals: None,
+            failures: None,
             subscription: None,
             token,
             data_from_token: connect.data_from_token,
@@ -179,6 +194,17 @@ impl Session {
     /// Returns the token that the client last authenticated with, if it can be revoked.
     pub(crate) fn token(&self) -> Option<&Token> {
         self.token.as_deref()
+    }
+
+    /// Returns the position at which the session's latest connection began.
+    pub(crate) fn attached_at(&self) -> Position {
+        self.connected_at.max(self.resumed_at)
+    }
+
+    /// Returns what is known about the events that the client may be unable to receive.
+    #[must_use]
+    pub fn delivery_failures(&self) -> Option<&DeliveryFailures> {
+        self.failures.as_deref()
     }
 
     /// Returns the log time at which the session expires, if it is away.
@@ -481,6 +507,8 @@ impl Session {
         let details = (self.closed.iter().map(|it| detail(&it.room)))
             .chain(replayed.map(|it| detail(&it.room)))
             .chain(self.token.iter().map(|it| detail(&it.id)))
+            .chain(self.removals().iter().map(|it| detail(&it.room)))
+            .chain(self.failures.iter().map(|it| it.footprint()))
             .chain(
                 self.subscription
                     .iter()

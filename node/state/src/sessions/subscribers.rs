@@ -48,9 +48,7 @@ pub(crate) struct Subscription {
     /// Where the client's view starts: at the connect, or at the replay start of the last resume by
     /// name. A client that resumes with its pid but no offset has received nothing since.
     pub(crate) start: Position,
-    /// The position of the last resume, not counting moves. Zero below feature level 7.
-    pub(crate) resumed_at: Position,
-    /// Why the previous subscription under this name was lost, until a resume shows that the client
+    /// Why events of this name's subscription were lost, until a resume shows that the client
     /// knows. See `GroupState::unconfirmed_loss`.
     pub(crate) loss: Option<ResumeRefusal>,
     /// The events pinned for it, oldest first. All are after its cursor.
@@ -64,7 +62,6 @@ impl Subscription {
         Self {
             name,
             start,
-            resumed_at: Position::ZERO,
             loss,
             pinned: OrdSet::new(),
             pinned_bytes: 0,

@@ -58,6 +58,7 @@ impl World {
                     .eq(expected)
             );
         }
+        sessions.iter().for_each(|id| self.check_notices(id));
         self.check_followers(salt);
         for room in ROOMS {
             self.check_members(room);
@@ -79,6 +80,23 @@ impl World {
         assert_eq!(self.state.counts().spared, spared);
         let is_settled = self.model.orphans().is_empty() && self.model.closing.is_empty();
         assert_eq!(self.state.has_backlog(), !is_settled);
+    }
+
+    /// A session stores each removal that its client may not know of, and its undeliverable events.
+    fn check_notices(&self, id: &SocketId) {
+        let model = &self.model.sessions[id];
+        let session = self.state.session_by_id(id).expect("the model has it");
+        let stored = session.removals().iter();
+        let stored = BTreeSet::from_iter(stored.map(|it| (it.position, it.room.to_string())));
+        let all = BTreeSet::from_iter(model.removals.iter().cloned());
+        assert!(stored.is_subset(&all), "{stored:?} {all:?}");
+        assert!((&all - &stored).iter().all(|(at, _)| *at <= model.cursor));
+        let failures = session.delivery_failures().into_iter();
+        let undeliverable = BTreeSet::from_iter(failures.flat_map(|it| it.undeliverable()));
+        assert_eq!(
+            undeliverable,
+            model.undeliverable().map(|(at, _)| at).collect()
+        );
     }
 
     fn check_payloads(&self, salt: u64) {
@@ -150,6 +168,7 @@ impl World {
     }
 
     fn check_histories(&self, after: Position) {
+        let loss = self.model.loss.1;
         for namespace in NAMESPACES {
             for room in ROOMS {
                 let of_room = |event: &&ModelEvent| {
@@ -165,16 +184,24 @@ impl World {
                     let page = self.state.room_events(namespace, room, from, 100);
                     let kept = later(start).filter(|event| event.is_readable());
                     assert_eq!(page.positions, kept.map(|e| e.position).collect::<Vec<_>>());
-                    assert_eq!(page.complete, !later(start).any(|event| event.dropped));
+                    assert_eq!(
+                        page.complete,
+                        start >= loss && !later(start).any(|event| event.dropped)
+                    );
                     assert!(!page.more);
                 }
                 let page = self
                     .state
                     .room_events(namespace, room, HistoryFrom::Last(2), 100);
                 let last = &all[all.len().saturating_sub(2)..];
-                assert_eq!(page.complete, last.iter().all(|event| !event.dropped));
+                let spans_loss =
+                    loss > Position::ZERO && (last.len() < 2 || last[0].position < loss);
+                assert_eq!(
+                    page.complete,
+                    !spans_loss && last.iter().all(|event| !event.dropped)
+                );
                 let hole = all.iter().filter(|event| event.dropped).map(|e| e.position);
-                let hole = hole.max().unwrap_or_default();
+                let hole = hole.max().unwrap_or_default().max(loss);
                 let kept = all.iter().filter(|event| event.is_readable());
                 let mut older: Vec<_> = kept.map(|event| event.position).collect();
                 assert_eq!(page.positions, older[older.len().saturating_sub(2)..]);

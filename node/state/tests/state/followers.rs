@@ -13,8 +13,8 @@ use crate::world::World;
 /// What a stream consumer receives from a position on.
 #[derive(Debug, PartialEq, Eq)]
 struct Told {
-    /// Where the stream continues after a gap.
-    gap: Option<Position>,
+    /// Where the stream continues after each gap.
+    gaps: Vec<Position>,
     items: Vec<(Position, String)>,
 }
 
@@ -84,21 +84,25 @@ impl World {
         let records = records.filter(|record| record.namespace == query.namespace);
         let records = records.filter(|record| record.position > start);
         items.extend(records.map(|record| (record.position, record.text.clone())));
+        // Lost writes hide no retained event.
+        let loss = Some(self.model.loss.1).filter(|loss| *loss > start);
+        items.retain(|(position, _)| Some(*position) != loss);
         items.sort();
-        Told { gap, items }
+        let gaps = gap.into_iter().chain(loss).collect();
+        Told { gaps, items }
     }
 }
 
 /// Reads all pages, and sorts the items so that their order within a position does not matter.
 fn read(state: &GroupState, query: &FollowQuery<'_>, after: Position) -> Told {
-    let (mut gap, mut items) = (None, Vec::new());
+    let (mut gaps, mut items) = (Vec::new(), Vec::<(Position, String)>::new());
     let mut cursor = state.follow_cursor(after);
     let mut split = None;
     loop {
         match state.follow_page(query, cursor) {
             FollowPage::Gap(at) => {
-                assert!(items.is_empty() && gap.is_none(), "a gap comes first");
-                gap = Some(at);
+                assert!(gaps.len() < 2 && items.iter().all(|(item, _)| *item < at));
+                gaps.push(at);
                 cursor = state.follow_cursor(at);
             }
             FollowPage::Told {
@@ -126,7 +130,7 @@ fn read(state: &GroupState, query: &FollowQuery<'_>, after: Position) -> Told {
         }
     }
     items.sort();
-    Told { gap, items }
+    Told { gaps, items }
 }
 
 fn text(item: &FollowItem) -> String {

@@ -27,6 +27,7 @@ mod model_room_rules;
 mod model_shares;
 mod model_sockets;
 mod model_tokens;
+mod model_trials;
 mod print;
 mod properties;
 mod query_examples;

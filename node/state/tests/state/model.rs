@@ -20,8 +20,13 @@ pub(crate) struct ModelSession {
     pub(crate) status: Vec<u8>,
     pub(crate) recoverable: bool,
     pub(crate) connect: Position,
-    /// Its connect, or the last resume of a durable subscriber.
-    pub(crate) changed: Position,
+    /// Its last resume, or zero.
+    pub(crate) resumed: Position,
+    pub(crate) has_meta: bool,
+    /// Every removal of which its client must be told.
+    pub(crate) removals: Vec<(Position, String)>,
+    /// The events on trial, each with its attempts left and its latest trial.
+    pub(crate) trials: BTreeMap<Position, (u32, command::Trial)>,
     pub(crate) generation: u64,
     pub(crate) owner: u64,
     pub(crate) away_until_us: Option<u64>,
@@ -88,6 +93,8 @@ pub(crate) struct Model {
     pub(crate) backed_up: Option<BTreeSet<(SocketId, Position)>>,
     /// Whether those sessions came from copies of disks instead.
     pub(crate) is_copy: bool,
+    /// The ID and the position of the latest loss of writes.
+    pub(crate) loss: (u64, Position),
     pub(crate) settings: Settings,
     /// Retention overrides: the pattern and its retention times.
     pub(crate) overrides: Vec<(String, u64, u64)>,
@@ -135,6 +142,27 @@ impl ModelSession {
         open.map(|(room, ..)| room.clone()).collect()
     }
 
+    /// Whether its latest connection began after an entry.
+    pub(crate) fn is_newer_than(&self, seen_index: Option<u64>) -> bool {
+        self.connect.max(self.resumed).index > seen_index.unwrap_or(u64::MAX)
+    }
+
+    /// Ends its memberships in these rooms. `is_told` says whether its client must get a notice.
+    pub(crate) fn leave(&mut self, at: Position, rooms: &[String], is_told: bool) {
+        for (room, _, to) in &mut self.intervals {
+            if to.is_none() && rooms.contains(room) {
+                *to = Some(at);
+                self.removals.extend(is_told.then(|| (at, room.clone())));
+            }
+        }
+    }
+
+    /// Iterates over the events that have failed their last trial, with that trial.
+    pub(crate) fn undeliverable(&self) -> impl Iterator<Item = (Position, &command::Trial)> {
+        let failed = self.trials.iter().filter(|(_, (left, _))| *left == 0);
+        failed.map(|(at, (_, trial))| (*at, trial))
+    }
+
     /// Marks its memberships in these rooms as made by the server.
     pub(crate) fn keep_in(&mut self, rooms: &[String]) {
         let open = self.intervals.iter().filter(|(_, _, to)| to.is_none());
@@ -174,6 +202,7 @@ impl Model {
             inherited: BTreeSet::new(),
             backed_up: None,
             is_copy: false,
+            loss: (0, Position::ZERO),
             settings,
             overrides: Vec::new(),
             room_rules: Vec::new(),
@@ -208,8 +237,11 @@ impl Model {
     }
 
     /// The log continues from copies of disks whose entries up to `shared_through` are confirmed.
-    pub(crate) fn new_epoch(&mut self, shared_through: u64) {
+    pub(crate) fn new_epoch(&mut self, shared_through: u64, loss: u64) {
         self.end_epoch(shared_through, true);
+        if loss != 0 && loss != self.loss.0 {
+            self.loss = (loss, Position::new(self.index, 0));
+        }
         for (incarnation, (_, sequence)) in self.producers.clone() {
             if sequence > 0 || self.suspended.contains_key(&incarnation) {
                 self.detach(incarnation);

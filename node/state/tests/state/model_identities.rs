@@ -39,6 +39,11 @@ impl Model {
         for (id, session) in &self.sessions {
             let token = session.token.as_ref();
             let is_meant = match revoke.whose.as_ref().expect("whose") {
+                Whose::Identity(_)
+                    if revoke.is_exact && token.is_some_and(|it| it.issued_s > revoke.issued_s) =>
+                {
+                    false
+                }
                 Whose::Identity(of) => session.identity.as_ref() == Some(of),
                 Whose::TokenId(revoked) => token.is_some_and(|token| token.id == *revoked),
             };

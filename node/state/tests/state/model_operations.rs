@@ -62,6 +62,7 @@ impl Model {
                 Ok(OpResult::Done)
             }
             Kind::TrimReplay(_) => unreachable!("`join_replays` covers this operation"),
+            Kind::Trial(trial) => self.trial(incarnation, trial),
             Kind::SetStatus(set) => self.owned(incarnation, &set.socket).map(|id| {
                 self.sessions.get_mut(&id).expect("owned").status = set.status.to_vec();
                 OpResult::Done
@@ -207,12 +208,16 @@ impl Model {
             self.subscriber(&key)
         });
         if let Some(replaced) = replaced.map(|id| &self.sessions[&id])
-            && (replaced.changed.index > connect.seen_index.unwrap_or(u64::MAX)
+            && (replaced.is_newer_than(connect.seen_index)
                 || ![0, replaced.generation].contains(&connect.seen_generation))
         {
             return Err(Refusal::Stale);
         }
         let crowded = self.choose_evictions(connect, replaced)?;
+        if (crowded.iter()).any(|id| self.sessions[id].is_newer_than(connect.seen_index)) {
+            return Err(Refusal::Stale);
+        }
+        let trials = self.inherited_trials(connect);
         let subscriber = self.subscribe(at, connect)?;
         for id in crowded {
             self.end(at, id, "disconnected (too many sessions)");
@@ -227,7 +232,10 @@ impl Model {
             status: Vec::new(),
             recoverable: connect.recoverable,
             connect: at,
-            changed: at,
+            resumed: Position::ZERO,
+            has_meta: connect.has_meta,
+            removals: Vec::new(),
+            trials,
             generation: 1,
             owner: incarnation,
             away_until_us: None,
@@ -309,11 +317,12 @@ impl Model {
             return Err(Refusal::Invalid);
         }
         let session = self.sessions.get_mut(&id).expect("owned");
-        for (room, _, to) in &mut session.intervals {
-            if to.is_none() && leave.rooms.contains(room) {
-                *to = Some(at);
-            }
-        }
+        let is_told = match leave.cause() {
+            command::leave::Cause::Client => false,
+            command::leave::Cause::Server => session.has_meta,
+            command::leave::Cause::Permission => true,
+        };
+        session.leave(at, &leave.rooms, is_told);
         Ok(OpResult::Done)
     }
 
@@ -501,7 +510,9 @@ impl Model {
             }
         }
         let start = start.max(session.connect);
-        if self.lost(&self.restricted(id, resume), start) {
+        if self.lost(&self.restricted(id, resume), start)
+            || !resume.moved && self.needs_new_session(session, start)
+        {
             return Err(ResumeRefusal::Dropped);
         }
         Ok((id, start))
@@ -535,13 +546,14 @@ impl Model {
         session
     }
 
-    /// Whether a late resume would move the session, erase a membership or replace the token.
+    /// Whether the session may belong to a later attempt of the resuming client.
     fn is_stale(&self, id: SocketId, resume: &command::Resume) -> bool {
         let session = &self.sessions[&id];
-        let is_late = session.changed.index > resume.seen_index.unwrap_or(u64::MAX)
-            || ![0, session.generation].contains(&resume.generation);
-        let erases = self.restricted(id, resume).intervals != session.intervals;
-        is_late && (resume.moved || erases || resume.token != session.token)
+        let is_newer = match session.pid == resume.pid {
+            true => session.resumed.index > resume.seen_index.unwrap_or(u64::MAX),
+            false => session.is_newer_than(resume.seen_index),
+        };
+        is_newer || ![0, session.generation].contains(&resume.generation)
     }
 
     fn wanted(&self, resume: &command::Resume) -> Result<SocketId, ResumeRefusal> {
@@ -572,16 +584,28 @@ impl Model {
         resume: &command::Resume,
     ) -> Verdict {
         let restricted = self.restricted(id, resume);
-        self.sessions.insert(id, restricted);
+        let before = self.sessions.insert(id, restricted).expect("judged");
         let session = self.sessions.get_mut(&id).expect("judged");
         session.generation += 1;
         session.owner = incarnation;
         session.away_until_us = None;
         if !resume.moved {
             session.manual = resume.manual;
-            if session.subscriber.is_some() {
-                session.changed = at;
+            session.has_meta = resume.has_meta;
+            let left = &before.rooms() - &session.rooms();
+            let told = left
+                .into_iter()
+                .filter(|_| resume.has_policy || resume.has_meta);
+            session.removals.extend(told.map(|room| (at, room)));
+            session.trials.retain(|event, (_, trial)| {
+                let is_received = trial.sent_at.take().is_some() && *event <= start;
+                before.pid == resume.pid && !is_received
+            });
+            if session.connect.max(session.resumed) < self.loss.1 {
+                let pid = xxhash_rust::xxh3::xxh3_128_with_seed(&session.pid, self.loss.1.index);
+                session.pid = pid.to_le_bytes().to_vec();
             }
+            session.resumed = at;
             if session.pid != resume.pid {
                 session.start = start;
             }

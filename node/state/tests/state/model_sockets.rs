@@ -101,11 +101,7 @@ impl Model {
         }
         for id in ids {
             let session = self.sessions.get_mut(&id).expect("selected");
-            for (room, _, to) in &mut session.intervals {
-                if to.is_none() && leave.rooms.contains(room) {
-                    *to = Some(at);
-                }
-            }
+            session.leave(at, &leave.rooms, session.has_meta);
         }
         Ok(OpResult::Done)
     }

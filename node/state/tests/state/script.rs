@@ -209,10 +209,15 @@ pub(crate) fn operation(line: &str) -> command::Op {
         }
         "leave" => {
             let socket = reference(words.word());
-            let rooms = std::iter::from_fn(|| words.maybe_word())
-                .map(room)
-                .collect();
-            Kind::Leave(command::Leave { socket, rooms })
+            let cause = words.value("by").map(str::to_uppercase);
+            let cause = cause.and_then(|it| command::leave::Cause::from_str_name(&it));
+            Kind::Leave(command::Leave {
+                socket,
+                cause: cause.unwrap_or_default().into(),
+                rooms: std::iter::from_fn(|| words.maybe_word())
+                    .map(room)
+                    .collect(),
+            })
         }
         "publish" => Kind::Publish(command::Publish {
             by_server: false,
@@ -279,6 +284,13 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             join: named_position(words, "join"),
             last: named_position(words, "last"),
         }),
+        "trial" => Kind::Trial(command::Trial {
+            socket: reference(words.word()),
+            event: named_position(words, "event"),
+            attempts_max: words.number("attempts").unwrap_or(0),
+            exceeds_parser: words.value("parser") == Some("yes"),
+            sent_at: named_position(words, "event").filter(|_| words.value("history").is_none()),
+        }),
         "set-status" => Kind::SetStatus(command::SetStatus {
             socket: reference(words.word()),
             status: words.word().to_owned().into(),
@@ -311,6 +323,7 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
                     .or(token.map(command::revoke::Whose::TokenId)),
                 issued_s: words.number("issued").unwrap_or(0),
                 kept_ms: words.number("for").unwrap_or(0),
+                is_exact: words.value("exact") == Some("yes"),
             })
         }
         other => panic!("no such operation: {other}"),
@@ -387,6 +400,8 @@ fn connect(words: &mut Words<'_>) -> command::Connect {
         token: words.value("token").map(token),
         seen_index: words.number("seen"),
         seen_generation: words.number("seen_generation").unwrap_or_default(),
+        has_meta: words.value("meta") == Some("yes"),
+        previous_pid: words.value("previous").map_or(Bytes::new(), id_bytes),
     }
 }
 
@@ -411,6 +426,8 @@ fn resume(words: &mut Words<'_>) -> command::Resume {
         moved: words.value("moved") == Some("yes"),
         generation: words.number("generation").unwrap_or_default(),
         seen_index: words.number("seen"),
+        has_meta: words.value("meta") == Some("yes"),
+        has_policy: words.value("policy") == Some("yes"),
         allowed: words.value("allowed").map(allowed),
         token: words.value("token").map(token),
         replayed: named_position(words, "replayed"),
@@ -466,6 +483,7 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
         "epoch" => Some(Body::NewEpoch(command::NewEpoch {
             epoch: words.word().parse().expect("an epoch"),
             shared_through: words.number("through").expect("through"),
+            loss: words.number("loss").unwrap_or(0),
         })),
         "memory" => Some(Body::MemoryLimit(command::MemoryLimit {
             capacity: words.word().parse().expect("a capacity"),

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use roomcast_proto::command::{self, op::Kind};
 use roomcast_state::Settings;
+use roomcast_types::ids::Position;
 
 use crate::world::World;
 
@@ -81,6 +82,8 @@ pub(crate) enum Step {
     /// The log continues from copies of its disks, whose last entries may be unconfirmed.
     NewEpoch {
         unconfirmed: u64,
+        /// The ID of the latest loss, or 0.
+        loss: u64,
     },
 }
 
@@ -99,7 +102,7 @@ pub(crate) struct Act {
 pub(crate) fn act() -> impl Strategy<Value = Act> {
     let some = || prop::collection::vec(0..5usize, 1..3);
     (
-        0..30u8,
+        0..32u8,
         0..12usize,
         some(),
         some(),
@@ -133,7 +136,8 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (prop_oneof![0..60_000u64, Just(1 << 30)], any::<bool>())
             .prop_map(|(free, of_sessions)| Step::Memory { free, of_sessions }),
         1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
-        1 => (0..3u64).prop_map(|unconfirmed| Step::NewEpoch { unconfirmed }),
+        1 => (0..3u64, 0..3u64)
+            .prop_map(|(unconfirmed, loss)| Step::NewEpoch { unconfirmed, loss }),
     ]
 }
 
@@ -193,7 +197,9 @@ impl World {
             9..=12 => Kind::Leave(command::Leave {
                 socket,
                 rooms: shared,
+                cause: (act.number % 3) as i32,
             }),
+            30.. => self.trial(act, socket),
             15 if act.number < 400 => Kind::Renew(command::Renew {
                 socket,
                 token: token(act.number),
@@ -283,6 +289,20 @@ impl World {
         })
     }
 
+    /// Begins or confirms the trial of one of the last events.
+    fn trial(&self, act: &Act, socket: Option<command::SocketRef>) -> Kind {
+        let event = self.model.events.iter().rev().nth(act.rooms[0]);
+        let Position { index, op } = event.map(|event| event.position).unwrap_or_default();
+        Kind::Trial(command::Trial {
+            socket,
+            event: Some(command::Position { index, op }),
+            attempts_max: [1, 1, 2, 0][act.number as usize % 4],
+            exceeds_parser: act.number % 5 == 0,
+            sent_at: (event.is_some() && act.number % 3 > 0)
+                .then_some(command::Position { index, op }),
+        })
+    }
+
     fn connect(&mut self, act: &Act) -> Kind {
         // The ids of ended sessions are never reused.
         let connected = self.model.sessions.iter();
@@ -307,6 +327,8 @@ impl World {
             data_from_token: act.number > 400,
             seen_index: (act.number % 5 < 2).then(|| self.model.index.saturating_sub(8)),
             seen_generation: [0, 0, 1, 2][act.pick % 4],
+            has_meta: act.number % 2 == 1,
+            previous_pid: vec![self.next_socket.wrapping_sub(act.rooms[0] as u8); 16].into(),
         })
     }
 
@@ -370,6 +392,8 @@ impl World {
                     .collect(),
             }),
             replayed: None,
+            has_meta: act.number % 3 > 0,
+            has_policy: act.pick % 3 > 0,
         })
     }
 
@@ -433,6 +457,7 @@ fn revoke(act: &Act) -> Kind {
         whose: Some(whose),
         issued_s: act.number % 5,
         kept_ms: 1 + act.number * 20,
+        is_exact: act.pick < 4,
     })
 }
 

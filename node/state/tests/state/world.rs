@@ -230,7 +230,7 @@ impl World {
                 self.send(incarnation, 0, vec![report]);
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
-            Step::NewEpoch { unconfirmed } => self.new_epoch(*unconfirmed),
+            Step::NewEpoch { unconfirmed, loss } => self.new_epoch(*unconfirmed, *loss),
             Step::Memory { free, of_sessions } => self.limit_memory(*free, *of_sessions),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
@@ -269,13 +269,14 @@ impl World {
         self.register_again();
     }
 
-    fn new_epoch(&mut self, unconfirmed: u64) {
+    fn new_epoch(&mut self, unconfirmed: u64, loss: u64) {
         let new = command::NewEpoch {
             epoch: self.model.epoch + 1,
             shared_through: self.index - unconfirmed,
+            loss,
         };
         self.apply(0, Some(Body::NewEpoch(new)));
-        self.model.new_epoch(new.shared_through);
+        self.model.new_epoch(new.shared_through, loss);
         self.finish_entry();
         self.register_again();
     }

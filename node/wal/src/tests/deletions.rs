@@ -78,3 +78,41 @@ fn an_archive_stays_if_damage_removes_the_frame_that_added_it() {
     let wal = open(&disk).unwrap();
     assert_eq!(wal.group(0).read(3).unwrap(), records(0, 1, 3..4).pop());
 }
+
+#[test]
+fn a_file_whose_deletion_has_failed_is_deleted_by_the_next_reclaim() {
+    let mut has_failed = false;
+    for failing in 0..12 {
+        let disk = SimulatedDisk::default();
+        let wal = open(&disk).unwrap();
+        fill(&wal, &[Step::Append(0, 1, 4), Step::Purge(0, 3)]);
+        let first = wal.purged()[0].0.name();
+        disk.fail_at(disk.operations() + failing);
+        // A failed write closes the log, and the next start deletes the file.
+        if wal.reclaim(&NoHistory).is_err() && !wal.shared.tail.lock().closed {
+            has_failed = true;
+            wal.reclaim(&NoHistory).unwrap();
+            assert!(
+                disk.files().iter().all(|(name, _)| *name != first),
+                "{failing}"
+            );
+        }
+    }
+    assert!(has_failed);
+}
+
+#[test]
+fn the_deletion_of_the_active_file_counts_as_damage() {
+    let disk = SimulatedDisk::default();
+    let wal = open(&disk).unwrap();
+    Step::Append(0, 1, 1).run(&wal).unwrap();
+    wal.find_deleted_files().unwrap();
+    assert!(!wal.needs_repair());
+    let active = wal.shared.tail.lock().synced.segment.name();
+    crate::disk::Disk::remove(&disk, &active).unwrap();
+    wal.find_deleted_files().unwrap();
+    assert_eq!(
+        wal.damaged_files(),
+        [format!("{active} is damaged at byte 0")]
+    );
+}

@@ -133,6 +133,7 @@ impl World {
         let sid = Sid::generate(NODE, &self.entropy);
         let limits = EngineConfig::standard().outbox;
         let attach = Attach {
+            has_policy: false,
             meta: None,
             session: SessionHandle::new(sid, limits, Arc::<Counters>::default(), None),
             namespace: "/".into(),

@@ -256,37 +256,43 @@ fn a_copy_of_a_sole_voter_waits_for_every_address_and_every_caller() {
 #[test]
 fn a_majority_of_copies_agrees_on_a_new_epoch_that_shares_only_certain_entries() {
     // The logs of nodes 1, 2 and 3 end at entries 10, 20 and 30.
-    let decide = |node_id: u64, start: u64, copies: u64, applied: u64| {
-        let log = |id| pb::LogEnd {
-            applied: applied.min(id * 10),
-            ..log(id * 10, &[1, 2, 3])
+    let decide_after_damage =
+        |node_id: u64, start: u64, copies: u64, applied: u64, damaged: u64| {
+            let log = |id| pb::LogEnd {
+                applied: applied.min(id * 10),
+                ..log(id * 10, &[1, 2, 3])
+            };
+            let responses = [1, 2, 3].map(|id| {
+                member(id, |it| {
+                    (it.log_ends, it.in_doubt) = (vec![log(id)], id <= copies);
+                    it.has_loss = id == damaged;
+                    it.lives
+                        .get_or_insert_default()
+                        .own
+                        .get_or_insert_default()
+                        .run = start + id;
+                })
+            });
+            let own = [log(node_id)];
+            new_epoch(
+                DiskState {
+                    node_id,
+                    ..disk(&own)
+                },
+                (start + node_id, node_id == damaged),
+                &responses,
+                0,
+            )
         };
-        let responses = [1, 2, 3].map(|id| {
-            member(id, |it| {
-                (it.log_ends, it.in_doubt) = (vec![log(id)], id <= copies);
-                it.lives
-                    .get_or_insert_default()
-                    .own
-                    .get_or_insert_default()
-                    .run = start + id;
-            })
-        });
-        let own = [log(node_id)];
-        new_epoch(
-            DiskState {
-                node_id,
-                ..disk(&own)
-            },
-            start + node_id,
-            &responses,
-            0,
-        )
-    };
+    let decide =
+        |node, start, copies, applied| decide_after_damage(node, start, copies, applied, 0);
     assert_eq!(decide(1, 0, 1, 0), None);
     let new = decide(1, 0, 2, 0).unwrap();
     assert_eq!((new.shared_through, decide(3, 0, 3, 0)), (20, Some(new)));
     assert_eq!(decide(1, 0, 3, 25).unwrap().shared_through, 25);
     assert_ne!(decide(1, 7, 3, 0).unwrap().epoch, new.epoch);
+    let losses = [1, 2, 3].map(|node| decide_after_damage(node, 0, 3, 0, 2).unwrap().loss);
+    assert_eq!((new.loss, losses), (0, [new.epoch; 3]));
 }
 
 #[test]

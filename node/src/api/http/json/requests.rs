@@ -219,6 +219,10 @@ pub(super) struct Revoke {
     #[serde(rename = "for", default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(example = &"24h"))]
     kept: Option<String>,
+    /// For an identity: revoke only its tokens up to and including this `iat`, in Unix seconds, and
+    /// end only their sessions. It copies an entry of `revocations`.
+    #[serde(default)]
+    issued_through: Option<u64>,
 }
 
 /// Exactly one of identity and token is required.
@@ -380,6 +384,7 @@ impl TryFrom<Revoke> for api::RevokeRequest {
         Ok(Self {
             whose: Some(whose),
             for_s,
+            issued_through: revoke.issued_through,
         })
     }
 }

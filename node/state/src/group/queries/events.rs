@@ -128,6 +128,7 @@ impl GroupState {
         let namespace = self.namespaces.get(&session.namespace);
         let cursor = self.cursor(&session.id).unwrap_or_default();
         namespace.is_some_and(|namespace| self.has_lost(session, namespace, cursor))
+            || self.needs_new_session(session, cursor)
     }
 }
 

@@ -21,6 +21,8 @@ const ROOM_TOPICS_MAX: usize = 16_384;
 
 /// The topic of all streams with lifecycle records: some records were dropped.
 const DROPPED_RECORDS: u64 = 0;
+/// The topic of all streams: the end of the log may have been lost.
+const LOST_WRITES: u64 = 1;
 
 /// The numbers are part of the format of `Feature::SharedReads`.
 #[derive(Debug, Clone, Copy)]
@@ -45,7 +47,7 @@ impl Stream {
     /// Returns the topics that can give this stream new items or a gap.
     #[must_use]
     pub fn topics(&self) -> Vec<u64> {
-        let mut topics = vec![Kind::Anything.of_namespace(&self.namespace)];
+        let mut topics = vec![LOST_WRITES, Kind::Anything.of_namespace(&self.namespace)];
         topics.extend(self.lifecycle.then_some(DROPPED_RECORDS));
         let events = self.events.then_some(Kind::Event);
         let records = self.lifecycle.then_some(Kind::Record);
@@ -151,7 +153,7 @@ impl Topics {
         true
     }
 
-    /// Adds the topics of the lifecycle records after a position.
+    /// Adds the topics of the lifecycle records after a position, and that of lost writes.
     fn with_records(
         mut self,
         state: &GroupState,
@@ -160,6 +162,9 @@ impl Topics {
     ) -> StreamActivity {
         if after < state.records.complete_after() {
             self.found.insert(DROPPED_RECORDS);
+        }
+        if after < state.log.lost_before() {
+            self.found.insert(LOST_WRITES);
         }
         let mut expanded = BTreeSet::new();
         for record in state.records_after(after) {

@@ -1,0 +1,185 @@
+//! Tests a client that closes its connection at one event, for a reason that the node cannot know.
+
+use super::notices::next_json;
+use super::*;
+
+const POISON: &str = "poison";
+
+/// A client that resumes after each failure.
+struct Reader<'a> {
+    node: &'a Node,
+    auth: Value,
+    wire: Wire,
+    /// The first argument of each event, and `"new"` for each session that was not recovered.
+    received: Vec<Value>,
+    failures: usize,
+}
+
+impl<'a> Reader<'a> {
+    async fn joined(node: &'a Node, auth: Value) -> Self {
+        let mut reader = Self {
+            node,
+            auth,
+            wire: node.client().await,
+            received: Vec::new(),
+            failures: 0,
+        };
+        reader.connect().await;
+        assert_eq!(reader.wire.ask(r#"["join","room"]"#).await["ok"], true);
+        reader.received.clear();
+        reader
+    }
+
+    async fn connect(&mut self) {
+        self.wire = self.node.client().await;
+        self.wire.send(&format!("40{}", self.auth)).await;
+        let pid = next_json(&mut self.wire).await["pid"].take();
+        if self.auth["pid"] != pid {
+            self.received.push("new".into());
+        }
+        self.auth["pid"] = pid;
+    }
+
+    /// Reads until the first argument of an event is `last`, or a new session has started.
+    async fn read_through(&mut self, last: &str) {
+        while self
+            .received
+            .last()
+            .is_none_or(|it| it != last && it != "new")
+        {
+            let event = next_json(&mut self.wire).await;
+            if event[1] == POISON {
+                self.failures += 1;
+                assert!(self.failures < 10, "the event blocks the reader");
+                self.connect().await;
+            } else {
+                self.auth["offset"] = event[2].clone();
+                self.received.push(event[1].clone());
+            }
+        }
+    }
+}
+
+/// Publishes events, and returns their offsets.
+async fn publish(node: &Node, texts: &[&str]) -> Vec<String> {
+    let (io, mut offsets) = (Io::new(Arc::clone(&node.cluster), "/".into()), Vec::new());
+    for text in texts {
+        offsets.push(io.to("room").emit("e", text).await.unwrap().to_string());
+    }
+    offsets
+}
+
+fn gap(offset: &str) -> Value {
+    json!({ "rooms": ["room"], "reason": "undeliverable", "offset": offset })
+}
+
+#[tokio::test]
+async fn a_session_is_not_recovered_and_its_successor_reads_all_other_events() {
+    let node = node().await;
+    let mut reader = Reader::joined(&node, json!({})).await;
+    let offsets = publish(&node, &["a", POISON, "b"]).await;
+    reader.read_through("b").await;
+    assert_eq!(
+        (json!(reader.received), reader.failures),
+        (json!(["a", "new"]), 5)
+    );
+
+    let page = reader.wire.ask(r#"["history","room"]"#).await;
+    let events = page["events"].as_array().unwrap().iter();
+    assert_eq!(
+        Value::from_iter(events.map(|it| it["args"][0].clone())),
+        json!(["a", "b"])
+    );
+    assert_eq!(page["complete"], false);
+    reader.received.clear();
+    reader
+        .wire
+        .ask(&json!(["join", "room", { "after": offsets[0] }]).to_string())
+        .await;
+    reader.read_through("b").await;
+    assert_eq!(
+        (json!(reader.received), reader.failures),
+        (json!([gap(&offsets[1]), "b"]), 5)
+    );
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_subscriber_gets_a_gap_for_each_such_event_and_keeps_the_others() {
+    let node = node().await;
+    let mut reader = Reader::joined(&node, json!({ "subscriber": "jobs" })).await;
+    let offsets = publish(&node, &["a", POISON, POISON, "b"]).await;
+    reader.read_through("b").await;
+    assert_eq!(
+        json!(reader.received),
+        json!(["a", gap(&offsets[1]), gap(&offsets[2]), "b"])
+    );
+    node.end().await;
+}
+
+#[tokio::test]
+async fn the_replay_of_a_join_continues_after_such_an_event() {
+    let node = node().await;
+    let offsets = publish(&node, &["before", "a", POISON, "b"]).await;
+    let mut reader = Reader::joined(&node, json!({})).await;
+    reader
+        .wire
+        .ask(&json!(["join", "room", { "after": offsets[0] }]).to_string())
+        .await;
+    reader.read_through("b").await;
+    assert_eq!(json!(reader.received), json!(["a", gap(&offsets[2]), "b"]));
+    node.end().await;
+}
+
+#[tokio::test]
+async fn connections_that_end_before_the_event_is_sent_or_restart_without_a_pid_cost_no_event() {
+    let node = node().await;
+    let mut reader = Reader::joined(&node, json!({ "subscriber": "jobs", "ack": "manual" })).await;
+    publish(&node, &["a"]).await;
+    for _ in 0..8 {
+        reader.connect().await;
+    }
+    for _ in 0..8 {
+        reader.auth["pid"] = Value::Null;
+        reader.connect().await;
+        assert_eq!(next_json(&mut reader.wire).await[1], "a");
+    }
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_large_event_is_omitted_from_the_history_only_after_its_page_has_failed_twice() {
+    let node = node().await;
+    publish(&node, &[&"x".repeat(90_000)]).await;
+    let mut reader = Reader::joined(&node, json!({})).await;
+    let read = async |reader: &mut Reader<'_>| {
+        let page = reader.wire.ask(r#"["history","room"]"#).await;
+        (
+            page["events"].as_array().unwrap().len(),
+            page["complete"] == true,
+        )
+    };
+    for responds in [false, true, false, false] {
+        assert_eq!(read(&mut reader).await, (1, true));
+        assert_eq!(reader.wire.next().await, "2");
+        if responds {
+            reader.wire.send("3").await;
+        }
+        let group = &node.cluster.groups()[0];
+        let id = group.view().connected_members("/", &["room"], &[""; 0])[0];
+        let is_recorded = |_: &Node| {
+            let view = group.view();
+            view.session_by_id(&id)
+                .unwrap()
+                .delivery_failures()
+                .is_some()
+                != responds
+        };
+        node.until("the trial's entry", is_recorded).await;
+        // The operations of a socket keep their order.
+        reader.wire.ask(r#"["leave","none"]"#).await;
+        reader.connect().await;
+    }
+    assert_eq!(read(&mut reader).await, (0, false));
+    node.end().await;
+}
