@@ -43,6 +43,8 @@ export class Connection {
   link?: Link;
   session?: Session;
   token?: Token;
+  /** The most events that a request for history asks for. It is lowered while such requests lose their link. */
+  pageEvents = Infinity;
   /** The user that the latest credentials name. The client cannot see the user of a cookie. */
   #claim?: unknown;
   #isRechecking = false;
@@ -172,7 +174,7 @@ export class Connection {
       const link: Link = new Link(scope, this.url, this.options.socket, sendAuth, this.#silenceMs, (entry) => this.#receive(link, entry));
       scope.onEnd((error) => {
         this.link = undefined;
-        // A recovered session would replay the unreadable packet forever.
+        // Before version 0.4, a recovered session would replay the unreadable packet forever.
         if (error.message === "parse error" && this.session) this.session.pid = null;
         // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
         if (error.message === SILENT) this.#silenceMs *= 2;
@@ -230,7 +232,8 @@ export class Connection {
 
     const own = rooms.filter((room) => room === this.session?.id);
     const isDirect = own.length === rooms.length;
-    if (isDirect && origin === "server" && /^(roomcast:|left$|presence$)/.test(event)) {
+    // The API can publish a name with `roomcast:` too, but only with an offset.
+    if (isDirect && origin === "server" && (/^(left|presence)$/.test(event) || (!entry.offset && event.startsWith("roomcast:")))) {
       const reason = (args[0] as { reason?: string } | undefined)?.reason;
       if (reason === "token_revoked") this.#isRevoked = true;
       if (event === "roomcast:token_expiring" && this.token) this.#renew(link);

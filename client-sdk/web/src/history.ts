@@ -6,6 +6,8 @@ import type { Scope } from "./scope.js";
 import { compare, type Entry } from "./wire.js";
 
 const PAGE_EVENTS_MAX = 500;
+/** Three lost links reduce the largest page to one event. */
+const PAGE_DIVISOR = 8;
 
 export interface HistoryPage {
   events: Entry[];
@@ -15,7 +17,18 @@ export interface HistoryPage {
   offset: string;
 }
 
-const readPage = (membership: Membership, scope: Scope, room: string, query: object) => membership.read<HistoryPage>(scope, "history", [room, query]);
+/** A page can be too large for a slow link, so the pages shrink after a lost link. The node omits a single event that keeps failing. */
+async function readPage(membership: Membership, scope: Scope, room: string, query: object, limit = PAGE_EVENTS_MAX): Promise<HistoryPage> {
+  const { connection } = membership;
+  const args = () => [room, { ...query, limit: (limit = Math.min(limit, connection.pageEvents)) }];
+  const afterLoss = () => {
+    connection.pageEvents = Math.ceil(limit / PAGE_DIVISOR);
+    return args();
+  };
+  const page = await membership.read<HistoryPage>(scope, "history", args(), { afterLoss });
+  connection.pageEvents *= 2;
+  return page;
+}
 
 /** Sorts entries. An event for several rooms remains once. */
 const merge = (entries: Entry[]): Entry[] =>
@@ -49,7 +62,7 @@ export async function readBackward(membership: Membership, scope: Scope, before:
   const result: HistoryPage = { events: [], complete: true, more: true, offset: before };
   while (result.more && result.events.length < count) {
     const limit = Math.min(count - result.events.length, PAGE_EVENTS_MAX);
-    const pages = await Promise.all(membership.rooms.map((room) => readPage(membership, scope, room, { before: result.offset, limit })));
+    const pages = await Promise.all(membership.rooms.map((room) => readPage(membership, scope, room, { before: result.offset }, limit)));
     // Before this offset, a room has events that no page contains.
     const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
     const known = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);

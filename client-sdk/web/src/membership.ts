@@ -1,6 +1,6 @@
 import type { Connection } from "./connection.js";
 import { guard, hasCode, RoomcastError } from "./errors.js";
-import { request } from "./request.js";
+import { request, type RequestOptions } from "./request.js";
 import { ignore, Scope } from "./scope.js";
 import { fetchToken, retryStale } from "./tokens.js";
 import type { Entry } from "./wire.js";
@@ -8,6 +8,11 @@ import type { Entry } from "./wire.js";
 /** A node accepts a token for 30 seconds after `exp`. The rest is a margin for the estimate of its clock. */
 const LEEWAY_MS = 25_000;
 const RENEWAL_MS_MIN = 500;
+
+interface Skipped {
+  rooms: string[];
+  offset?: string;
+}
 
 export interface MembershipObserver {
   /** The rooms are about to be joined, and live events pause. `lost` has the rooms that the session left at an unknown position. */
@@ -43,8 +48,10 @@ export class Membership {
         if (this.#hasLapsed(entry.at)) this.join();
         else observer.received?.(entry);
       },
-      notified: ({ event, args: [names], reason }) => {
-        if (!event.endsWith("left") || !Array.isArray(names)) return;
+      notified: ({ event, args: [notice], reason }) => {
+        // The node has skipped an event. The history has it, or reports the gap.
+        const names = event === "roomcast:gap" ? (notice as Skipped).offset && (notice as Skipped).rooms : event.endsWith("left") && notice;
+        if (!Array.isArray(names)) return;
         const lost = rooms.filter((room) => names.includes(room));
         if (!lost.length) return;
         if (reason === "removed") scope.end(new RoomcastError(reason, `the server has removed this client from ${lost.join()}`));
@@ -79,11 +86,11 @@ export class Membership {
   }
 
   /** Sends a request whose permission can come from a room token. If that token has expired, the request waits for a new one. */
-  async read<Reply>(scope: Scope, name: string, args: unknown[], acknowledged?: (reply: Reply) => void): Promise<Reply> {
+  async read<Reply>(scope: Scope, name: string, args: unknown[], options?: RequestOptions<Reply>): Promise<Reply> {
     for (;;) {
       const { term } = this;
       try {
-        return await request(this.connection, scope, name, args, { acknowledged, when: () => this.isJoined });
+        return await request(this.connection, scope, name, args, { ...options, when: () => this.isJoined });
       } catch (error) {
         if (!hasCode(error, "forbidden")) throw error;
         if (this.#hasLapsed()) this.join();

@@ -74,7 +74,7 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
       take(reply);
       if (reply.next) read(attempt, { page: reply.next });
     };
-    membership.read(attempt, "presence", [room, query], acknowledged).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
+    membership.read(attempt, "presence", [room, query], { acknowledged }).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
   };
   const subscribe = () => {
     isSubscribed = false;

@@ -13,6 +13,8 @@ export interface RequestOptions<Reply> {
   acknowledged?: (reply: Reply) => void;
   /** Marks a request that must not be applied twice, and says whether it can be repeated after an unknown outcome. */
   canRepeat?: (sessionId: string | undefined) => boolean;
+  /** Returns other arguments for the attempts after a lost link. */
+  afterLoss?: () => unknown[];
   /** Whether the application's backend handles the request. */
   isCustom?: boolean;
 }
@@ -33,8 +35,9 @@ export async function withTimeout<Value>(options: ClientOptions, parent: Scope |
 
 /** Sends a request, and repeats it after lost connections and temporary errors until its scope ends. */
 export async function request<Reply>(connection: Connection, scope: Scope, name: string, data: unknown[], options: RequestOptions<Reply> = {}): Promise<Reply> {
-  const { when = () => true, acknowledged, canRepeat, isCustom } = options;
-  const [args, bytes] = snapshot(data);
+  const { when = () => true, acknowledged, canRepeat, afterLoss, isCustom } = options;
+  const [first, bytes] = snapshot(data);
+  let args = first;
   /** The attempts that may have been applied, and the session of the first one. */
   let uncertain = 0;
   let sessionId: string | undefined;
@@ -66,7 +69,8 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
         // `overloaded` can name a limit that only the application can resolve.
         if (!attempt && hasCode(failure, "overloaded")) connection.report(failure);
       }
-      if (!link.scope.reason) await scope.sleep(Math.max((error.retry_after_ms ?? 0) * (1 + Math.random() / 2), backoff(attempt++, 100)));
+      if (link.scope.reason) args = afterLoss?.() ?? args;
+      else await scope.sleep(Math.max((error.retry_after_ms ?? 0) * (1 + Math.random() / 2), backoff(attempt++, 100)));
     }
   } catch (cause) {
     if (canRepeat && uncertain) throw new RoomcastError("unknown_outcome", `the server may have applied "${name}"`, cause);

@@ -7,6 +7,7 @@ events instead, without advancing its position. Once it is empty, the client rec
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
@@ -79,6 +80,11 @@ class Inbox:
             is_new = False
         handle = partial(self._handle, event, reply) if is_new else None
         self._put(_Item(position, handle, size + EVENT_OVERHEAD_BYTES))
+
+    def pass_notice(self, resume: str) -> None:
+        """Moves the position past a notice that a resume would replay."""
+        if not self.discarding:
+            self.advance(replace(self.received, resume=resume))
 
     def resume(self) -> None:
         """Accepts events again, for a connection that starts at `received`."""

@@ -91,7 +91,9 @@ class Rooms:
         """Turns the server's notices about rooms into gaps."""
         position = self._inbox.received
         match event:
-            case Event(name="roomcast:gap", args=[{"rooms": list(names)}]):
+            case Event(name="roomcast:gap", offset=None, args=[{"reason": "undeliverable"} as gap]):
+                self._inbox.advance(position, Gap("undeliverable", tuple(gap["rooms"])))
+            case Event(name="roomcast:gap", offset=None, args=[{"rooms": list(names)}]):
                 # The acknowledgement reports the gaps of the client's own joins.
                 if names := [name for name in names if not position.after([name])]:
                     self._inbox.advance(position, Gap("incomplete", tuple(names)))

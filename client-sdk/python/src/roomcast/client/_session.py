@@ -208,23 +208,27 @@ class Session:
             return
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
-        if name == "roomcast:session":
+        # The API can publish any name. Only the node's own events have no offset.
+        notice = name if meta["offset"] is None else None
+        if notice == "roomcast:session":
             self.user.begin_session(self._auth, args[0], meta)
             self._begin_session(args[0], meta["resume"])
-        elif name == "roomcast:token_expiring":
+        elif notice == "roomcast:token_expiring":
             self._token_expiring.set()
-        elif name == "roomcast:disconnect":
+        elif notice == "roomcast:disconnect":
             connection.end(Disconnected(args[0]["reason"], "the server ended the connection permanently"))
-        elif name == "roomcast:reconnect":
+        elif notice == "roomcast:reconnect":
             _logger.info("the server closes the connection: %s", args[0]["reason"])
         else:
             rooms, sender, stored = tuple(meta["rooms"]), meta.get("sender"), meta.get("stored", True)
             at = meta.get("at")
             event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], sender, stored, at)
             self._rooms.observe(event)
-            if not event.name.startswith("roomcast:"):
+            if not (notice and event.name.startswith("roomcast:")):
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
                 self._inbox.add(event, meta.get("resume"), reply, size)
+            if notice in ("left", "roomcast:left", "roomcast:gap"):
+                self._inbox.pass_notice(meta["resume"])
 
     def _begin_session(self, session: dict[str, Any], start: str) -> None:
         position, epoch = self._inbox.received, epoch_of(start)
