@@ -1,6 +1,7 @@
 //! HTTP requests to a node.
 
 use std::net::IpAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,13 +11,16 @@ use hyper_util::rt::TokioIo;
 use roomcast::api::NodeReport;
 use roomcast_platform::edge::TcpStream;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::cluster::Node;
+use crate::run::Run;
+use crate::world::{pick, random_ms};
 
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any command of the API takes.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -67,6 +71,44 @@ pub(crate) async fn post(node: &Node, path: &str, body: Value) -> Result<Bytes, 
         request((node.host.get(), 4000), path, body),
     )
     .await?
+}
+
+/// Awaits requests to a node. They count only if one process of this cluster has served them, and
+/// no restore has replaced the cluster's data.
+pub(crate) async fn served_by<T>(
+    run: &Run,
+    node: &Node,
+    requests: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, String> {
+    let is_served = || run.cluster.restored_at.get().is_none() && !node.is_hidden.get();
+    let process = node
+        .process()
+        .filter(|_| is_served())
+        .ok_or("the node does not serve")?;
+    let result = timeout(REQUEST_TIMEOUT, requests).await;
+    let is_same = node.process().is_some_and(|it| Rc::ptr_eq(&it, &process));
+    (is_same && is_served())
+        .then_some(())
+        .ok_or("the node has restarted")?;
+    result
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(|error| error.to_string())
+}
+
+/// Repeats a write until its outcome is known, or until a restore. The response `not_found`
+/// becomes null.
+pub(crate) async fn write(run: &Run, path: &str, body: Value) -> Option<Value> {
+    while run.cluster.restored_at.get().is_none() {
+        if let Some(node) = pick(&run.cluster.running()) {
+            match served_by(run, &node, post(&node, path, body.clone())).await {
+                Ok(bytes) => return Some(serde_json::from_slice(&bytes).expect("it is JSON")),
+                Err(error) if error.contains("not_found") => return Some(Value::Null),
+                Err(error) => tracing::debug!(target: "clients", "{path} fails: {error}"),
+            }
+        }
+        sleep(random_ms(50..400)).await;
+    }
+    None
 }
 
 /// Returns `None` if the node does not respond.

@@ -13,11 +13,11 @@ use roomcast_platform::logging::with_causes;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
-use crate::backend;
 use crate::plan::{Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
+use crate::{access, backend};
 
 /// These addresses are private, like a load balancer's. Otherwise all clients would be one user.
 pub(crate) const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 200));
@@ -398,6 +398,12 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
         ("outbox-frames-max", &outbox_frames),
     ];
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
+    if setup.has_access {
+        flags.extend(access::flags());
+    }
+    if setup.has_size_limit {
+        flags.push(("retention-count", backend::RETENTION_COUNT.to_string()));
+    }
     let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
     // These rules make events leave retention out of order.
     if setup.retention == Retention::Short && setup.starts_with(roomcast_state::Feature::RoomRules)

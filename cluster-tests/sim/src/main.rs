@@ -1,5 +1,6 @@
 //! Deterministic simulation of Roomcast clusters (docs/internals/testing.md).
 //!
+//! - `access`: users who gain and lose permissions, and the checks of what they receive.
 //! - `api`: HTTP requests to a node.
 //! - `backend`: publishes, deletes and reads events in rooms with retention rules.
 //! - `checks`: the checks that look at nodes.
@@ -21,6 +22,7 @@
 //! - `runner`: runs plans in child processes.
 //! - `world`: the simulated machines.
 
+mod access;
 mod api;
 mod backend;
 mod checks;

@@ -30,6 +30,8 @@ pub(crate) const BUGS: &[&str] = &[
     "gateway-skips-evicted-updates",
     "gateway-reads-stale-replica",
     "copies-keep-epoch",
+    "late-attempt-accepted",
+    "removal-not-replayed",
     // Faults that need scarce resources.
     "state-ignores-memory-limit",
     "replay-reads-whole-batches",

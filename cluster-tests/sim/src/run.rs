@@ -125,6 +125,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     }
     run.clients.start.notify_one();
     let backend = tokio::task::spawn_local(crate::backend::work(run));
+    let access = tokio::task::spawn_local(crate::access::work(run));
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
         if let Some(moment) = step.after {
@@ -151,7 +152,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     }))
     .await;
     note("all faults have ended");
-    checks::end::check(run, backend).await;
+    checks::end::check(run, backend, access).await;
 }
 
 impl Run {

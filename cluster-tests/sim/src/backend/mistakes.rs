@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::signal::unix::SignalKind;
 use tokio::time::sleep;
 
-use super::Backend;
 use super::model::room_rules;
+use super::{Backend, ballast};
 use crate::world::{note, reached};
 
 /// The time in which a calm cluster passes a setting to all groups.
@@ -42,7 +42,8 @@ impl Rules {
     pub(crate) fn texts(self) -> impl Iterator<Item = String> {
         // With one more rule, every node sees a change in its configuration and proposes it.
         let unused = (self == Self::Corrected).then(|| "/unused#*=last:1".to_owned());
-        let rules = room_rules().filter(move |_| self != Self::Removed);
+        let rules =
+            (room_rules().chain([ballast::room_rule()])).filter(move |_| self != Self::Removed);
         rules.chain(unused)
     }
 }

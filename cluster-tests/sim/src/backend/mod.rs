@@ -3,25 +3,26 @@
 //! It has a namespace to itself, and repeats each write until it knows the outcome. It therefore
 //! knows exactly what every read may return.
 //!
+//! - `ballast`: exceeds the limit on the number of retained events.
 //! - `mistakes`: the operator removes the rules, and puts them back.
 //! - `model`: what the retention settings promise.
 //! - `reads`: history requests, and joins with a starting point.
 
+mod ballast;
 mod mistakes;
 mod model;
 mod reads;
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
-use std::time::Duration;
 
-use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use serde_json::json;
+use tokio::time::sleep;
 
+pub(crate) use self::ballast::RETENTION_COUNT;
 pub(crate) use self::mistakes::Rules;
 pub(crate) use self::model::{EXPIRY, events_in, namespace_retention};
 use self::model::{Event, Model, NAMESPACE, PREFIX, Page, Query, ROOMS, Room};
-use crate::api::{self, Failure};
+use crate::api;
 use crate::clients::Phase;
 use crate::cluster::Node;
 use crate::run::Run;
@@ -30,11 +31,12 @@ use crate::world::{clock, fail, one_in, pick, random, random_ms, reached};
 /// With these limits, all events fit into one page of history.
 const EVENTS_MAX: usize = 300;
 const PADDING_BYTES_MAX: u64 = 700;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Backend {
     run: &'static Run,
     model: Model,
+    /// The acknowledged events of the room that exceeds the size limit.
+    ballast_events: usize,
 }
 
 /// Works until the steps are over. Returns `None` if the plan has no backend, or after a restore.
@@ -43,6 +45,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
     let mut backend = Backend {
         run,
         model: Model::default(),
+        ballast_events: 0,
     };
     backend.publish().await?;
     while run.clients.phase.get() == Phase::Busy {
@@ -51,6 +54,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
             _ if run.clients.are_idle() => {}
             0..4 if !is_full => backend.publish().await?,
             4 if !is_full => backend.delete().await?,
+            5 if backend.needs_ballast() => backend.publish_ballast().await?,
             _ => backend.read().await.unwrap_or_default(),
         }
         sleep(random_ms(1..run.cluster.setup.pace_ms / 2 + 2)).await;
@@ -62,42 +66,6 @@ impl Backend {
     /// A restore can undo writes, which the model does not describe.
     fn is_valid(&self) -> bool {
         self.run.cluster.restored_at.get().is_none()
-    }
-
-    /// Awaits requests to a node. They count only if one process of this cluster has served them.
-    async fn at<T>(
-        &self,
-        node: &Node,
-        requests: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<T, String> {
-        let is_served = || self.is_valid() && !node.is_hidden.get();
-        let process = node
-            .process()
-            .filter(|_| is_served())
-            .ok_or("the node does not serve")?;
-        let result = timeout(REQUEST_TIMEOUT, requests).await;
-        let is_same = node.process().is_some_and(|it| Rc::ptr_eq(&it, &process));
-        (is_same && is_served())
-            .then_some(())
-            .ok_or("the node has restarted")?;
-        result
-            .unwrap_or_else(|elapsed| Err(elapsed.into()))
-            .map_err(|error| error.to_string())
-    }
-
-    /// Repeats a write until its outcome is known. The response `not_found` becomes null.
-    async fn write(&self, path: &str, body: Value) -> Option<Value> {
-        while self.is_valid() {
-            if let Some(node) = pick(&self.run.cluster.running()) {
-                match self.at(&node, api::post(&node, path, body.clone())).await {
-                    Ok(bytes) => return Some(serde_json::from_slice(&bytes).expect("it is JSON")),
-                    Err(error) if error.contains("not_found") => return Some(Value::Null),
-                    Err(error) => tracing::debug!(target: "clients", "{path} fails: {error}"),
-                }
-            }
-            sleep(random_ms(50..400)).await;
-        }
-        None
     }
 
     async fn publish(&mut self) -> Option<()> {
@@ -115,7 +83,7 @@ impl Backend {
         let body = json!({
             "namespace": NAMESPACE, "rooms": names, "event": "value", "args": [text], "key": key,
         });
-        let response = self.write("/v1/publish", body).await?;
+        let response = api::write(self.run, "/v1/publish", body).await?;
         let offset = response["offset"]
             .as_str()
             .expect("a publish has an offset")
@@ -136,7 +104,7 @@ impl Backend {
         let event = &mut self.model.events[number];
         event.is_deleted = true;
         let body = json!({ "namespace": NAMESPACE, "offset": event.offset });
-        let response = self.write("/v1/delete-event", body).await?;
+        let response = api::write(self.run, "/v1/delete-event", body).await?;
         tracing::debug!(target: "clients", "the backend deletes event {number}: {response}");
         if !response.is_null() {
             reached("event deleted");
@@ -172,18 +140,24 @@ impl Backend {
             Query::Last(_) if one_in(2) => json!({ "last": count }),
             _ => return self.history(&node, room, query).await.ok().map(drop),
         };
-        let page = self
-            .at(&node, reads::replay(self.run, &node, room, options))
-            .await;
+        let page = api::served_by(
+            self.run,
+            &node,
+            reads::replay(self.run, &node, room, options),
+        )
+        .await;
         self.check("a join", &node, (room, query), &page.ok()?);
         reached("join checked against the room rules");
         Some(())
     }
 
     async fn history(&self, node: &Node, room: Room, query: Query) -> Result<Page, String> {
-        let page = self
-            .at(node, reads::history(node, &self.model, room, query))
-            .await?;
+        let page = api::served_by(
+            self.run,
+            node,
+            reads::history(node, &self.model, room, query),
+        )
+        .await?;
         self.check("the history", node, (room, query), &page);
         if page.has_more {
             reached("history scrolled back");
@@ -208,6 +182,7 @@ impl Backend {
             let read = async || self.history(node, room, Query::All).await;
             pages.push((room, self.run.until("retention", read).await));
         }
+        self.check_ballast(node).await;
         pages
     }
 

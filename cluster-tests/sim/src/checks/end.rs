@@ -22,7 +22,11 @@ use crate::world::{clock, fail, pick};
 /// of a half-open data connection fails after eight seconds.
 const AFTERMATH: Duration = Duration::from_secs(9);
 
-pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>>) {
+pub(crate) async fn check(
+    run: &'static Run,
+    backend: JoinHandle<Option<Backend>>,
+    access: JoinHandle<()>,
+) {
     run.clients.phase.set(Phase::Finishing);
     if run.cluster.setup.scarcity.is_some() && has_lagged(run).await {
         sleep(AFTERMATH).await;
@@ -42,6 +46,11 @@ pub(crate) async fn check(run: &'static Run, backend: JoinHandle<Option<Backend>
         missing.map_or(Ok(()), Err)
     };
     run.until("P4", all_delivered).await;
+    let has_all_events = async || {
+        let missing = "a user with a token does not receive the last event";
+        access.is_finished().then_some(()).ok_or(missing.to_owned())
+    };
+    run.until("liveness", has_all_events).await;
     super::overload::finish(run);
     // Without a fault, no connection may break, whichever nodes its requests reach.
     run.is_calm.set(true);

@@ -3,16 +3,17 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use roomcast_cluster_tests::payload;
+use roomcast_state::Feature;
 use roomcast_testkit::wire::Packet;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use super::abandoned::{LateAttempt, watch_fenced};
 use super::link::{Link, Transport};
 use super::session::Session;
 use super::{Order, Phase, Seat};
 use crate::checks::overload;
 use crate::run::Run;
-use crate::world::{clock, fail, fired, pick, random_ms, reached};
+use crate::world::{clock, fail, fired, one_in, pick, random_ms, reached};
 
 /// The ping interval plus the ping timeout.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(11_500);
@@ -29,6 +30,11 @@ struct Client {
     storm_until: Duration,
     /// A connection that the client has stopped reading, to resume on another one.
     abandoned: Option<Link>,
+    late_attempt: Option<LateAttempt>,
+    /// The connections since the last event that have responded to a ping.
+    pinged_connections: u32,
+    /// Whether the current connection is one of those.
+    was_pinged: bool,
 }
 
 pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
@@ -47,6 +53,9 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         transport,
         storm_until: Duration::ZERO,
         abandoned: None,
+        late_attempt: None,
+        pinged_connections: 0,
+        was_pinged: false,
     };
     while run.clients.phase.get() != Phase::Leaving && !client.seat.has_vanished.get() {
         let was_calm = run.is_calm.get();
@@ -69,6 +78,7 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         }
         client.seat.idle_as.take();
         client.session.disconnected();
+        client.was_pinged = false;
         sleep(random_ms(20..400)).await;
     }
     client.session.close();
@@ -122,6 +132,10 @@ impl Client {
                 Some(Order::ConnectAgain) if self.session.is_connected() => {
                     fired("duplicate connection");
                     self.abandoned = Some(link);
+                    if self.rejects_late_attempts() && one_in(2) {
+                        let connect = self.session.connect_packet();
+                        self.late_attempt = LateAttempt::open(self.run, connect).await;
+                    }
                     return Ok(());
                 }
                 Some(Order::Probe) => {
@@ -133,21 +147,38 @@ impl Client {
                     sleep(2 * SILENCE_MAX).await;
                     return Ok(());
                 }
-                _ if clock::now() < self.storm_until && crate::world::one_in(4) => return Ok(()),
+                _ if self.drops_in_storm() => return Ok(()),
                 _ => {}
             }
         }
+    }
+
+    fn rejects_late_attempts(&self) -> bool {
+        self.run.cluster.setup.starts_with(Feature::LateAttempts)
+    }
+
+    /// A client that fails three trials in a row is told of a gap, which the oracle would reject.
+    fn drops_in_storm(&self) -> bool {
+        clock::now() < self.storm_until && self.pinged_connections < 2 && one_in(4)
     }
 
     fn receive(&mut self, link: &Link, text: &str) -> Result<(), String> {
         tracing::debug!(target: "clients", "{} receives {}", self.seat.name, abridged(text));
         match text {
             "1" => return Err("the node closed the connection".to_owned()),
-            "2" => link.send("3".to_owned()),
+            "2" => {
+                self.pinged_connections += u32::from(!self.was_pinged);
+                self.was_pinged = true;
+                link.send("3".to_owned());
+            }
             "6" => {}
             _ => match Packet::parse(text) {
                 Some(packet) if packet.kind == '0' => {
                     let is_recovered = self.session.connected(link, &packet);
+                    if let Some(attempt) = self.late_attempt.take() {
+                        let socket = packet.text("/sid").unwrap_or_default().to_owned();
+                        tokio::task::spawn_local(attempt.deliver(socket, self.seat.name.clone()));
+                    }
                     let may_move_back = self.transport == Transport::Upgrading
                         && !self.run.cluster.setup.has_safe_resumes();
                     let is_fenced = is_recovered && !may_move_back;
@@ -161,15 +192,21 @@ impl Client {
                         ));
                     }
                 }
-                // A paused node may read an abandoned CONNECT late, like that of a second device.
+                // Below level 10, an abandoned CONNECT can act like that of a second device.
                 Some(packet) if packet.data[0] == "roomcast:disconnect" => {
+                    if self.rejects_late_attempts() {
+                        fail("P7", format!("{} received {text}", self.seat.name));
+                    }
                     reached("subscriber taken over by its own abandoned connection");
                     return Err("the subscriber was taken over".to_owned());
                 }
                 Some(packet) if packet.data[0] == "roomcast:session" => {
                     self.session.announced(&packet)
                 }
-                Some(packet) if packet.kind == '2' => self.session.event(&packet),
+                Some(packet) if packet.kind == '2' => {
+                    (self.pinged_connections, self.was_pinged) = (0, false);
+                    self.session.event(&packet);
+                }
                 Some(packet) if packet.kind == '3' => self.session.acknowledged(link, &packet),
                 _ => fail("protocol", format!("{} received {text}", self.seat.name)),
             },
@@ -185,27 +222,5 @@ fn abridged(text: &str) -> String {
     match (text.get(..END_BYTES), text.get(tail..)) {
         (Some(head), Some(end)) if tail > 2 * END_BYTES => format!("{head}…{end}"),
         _ => text.to_owned(),
-    }
-}
-
-/// Checks that a connection whose session has resumed elsewhere gets no later event.
-async fn watch_fenced(mut link: Link, first_later: u32, name: String) {
-    while let Ok(Some(Ok(text))) = timeout(SILENCE_MAX, link.incoming.recv()).await {
-        let packet = Packet::parse(&text).filter(|packet| packet.kind == '2');
-        let arguments = packet
-            .as_ref()
-            .and_then(|packet| packet.data.as_array()?.get(1..5));
-        if let Some(id) = arguments
-            .and_then(payload::check)
-            .filter(|id| id.seq >= first_later)
-        {
-            fail(
-                "P7",
-                format!(
-                    "the old connection of {name} received {id:?}, which was published \
-                     after its resume"
-                ),
-            );
-        }
     }
 }

@@ -1,11 +1,13 @@
 //! Socket.IO clients that publish, join and leave, and record what they see.
 //!
+//! - `abandoned`: the connections that a client has given up.
 //! - `book`: the record of one namespace.
 //! - `client`: one client's connections.
 //! - `link`: the transports.
 //! - `phone`: a client that resumes by joining with `after`.
 //! - `session`: one client's requests, and the checks of what it receives.
 
+mod abandoned;
 pub(crate) mod book;
 mod client;
 pub(crate) mod link;
@@ -24,6 +26,7 @@ use tokio::sync::Notify;
 use self::book::Book;
 pub(crate) use self::client::SILENCE_MAX;
 use crate::api;
+use crate::backend::RETENTION_COUNT;
 use crate::run::Run;
 use crate::world::{clock, fired, note, one_in, pick};
 
@@ -36,7 +39,8 @@ pub(crate) enum Order {
     StopReading(Duration),
     /// Drops the connection repeatedly for this time.
     Reconnect(Duration),
-    /// Resumes on a new connection, and leaves the old one open.
+    /// Resumes on a new connection, and leaves the old one open. An attempt that it has abandoned
+    /// in between may reach a node later.
     ConnectAgain,
     /// Reconnects once, and publishes one more event.
     Probe,
@@ -111,7 +115,12 @@ impl Clients {
     }
 
     pub(crate) fn are_idle(&self) -> bool {
+        // Only the backend may exceed the size limit.
+        let is_near_limit = |book: &Book| book.next_seq() as usize > RETENTION_COUNT * 3 / 4;
         clock::now() < self.idle_until.get()
+            || crate::world::plan().setup.has_size_limit
+                && self.phase.get() == Phase::Busy
+                && self.books.borrow().iter().any(is_near_limit)
     }
 
     pub(crate) fn namespaces(&self) -> Vec<String> {

@@ -120,7 +120,8 @@ impl Phone {
                 _ => {}
             }
             let is_replaying = text.contains(r#""resume":"#) && text.contains(EVENT);
-            if self.is_busy() && one_in(if is_replaying { 8 } else { 25 }) {
+            // A drop after a ping may count as a failed trial of the next event.
+            if self.is_busy() && text != "2" && one_in(if is_replaying { 8 } else { 25 }) {
                 return;
             }
         }

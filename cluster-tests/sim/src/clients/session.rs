@@ -118,6 +118,9 @@ impl Session {
 
     pub(super) fn connect_packet(&mut self) -> String {
         let mut auth = json!({ "identity": self.seat.name });
+        if self.run.cluster.setup.has_access {
+            auth["token"] = json!(crate::access::plain_token(&self.seat.name));
+        }
         if self.is_durable {
             auth["subscriber"] = json!("durable");
         }

@@ -11,7 +11,8 @@ use super::{
     RELEASED_LEVELS, Retention, Setup, Step, Who,
 };
 
-/// Every fourth seed has scarce resources. An eighth has damaged files, and an eighth has fences.
+/// Every fourth seed has scarce resources. An eighth has fences, and an eighth has damaged files.
+/// A third of those has fences too.
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 8 {
         3 | 7 => generate_scarce(seed),
@@ -22,7 +23,9 @@ pub(crate) fn generate(seed: u64) -> Plan {
 }
 
 pub(crate) fn generate_scarce(seed: u64) -> Plan {
-    super::scarcity::add_to(generate_ample(seed))
+    let mut plan = add_access(super::scarcity::add_to(generate_ample(seed)));
+    plan.setup.has_backend = StdRng::seed_from_u64(seed ^ 0x6b65_7074).random();
+    plan
 }
 
 pub(crate) fn generate_damaged(seed: u64) -> Plan {
@@ -58,7 +61,10 @@ pub(crate) fn generate_damaged(seed: u64) -> Plan {
         });
     }
     plan.steps.sort_by_key(|step| step.at_ms);
-    plan
+    match rng.random_ratio(1, 3) {
+        true => add_fences(plan),
+        false => plan,
+    }
 }
 
 fn generate_ample(seed: u64) -> Plan {
@@ -102,7 +108,14 @@ fn generate_ample(seed: u64) -> Plan {
 }
 
 fn generate_ordinary(seed: u64) -> Plan {
-    add_long_retention(add_upgrade(generate_ample(seed)))
+    add_access(add_long_retention(add_upgrade(generate_ample(seed))))
+}
+
+fn add_access(mut plan: Plan) -> Plan {
+    let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6a77_7473);
+    let setup = &mut plan.setup;
+    setup.has_access = setup.starts_with(Feature::StoredRemovals) && rng.random_ratio(2, 3);
+    plan
 }
 
 /// Upgrades most clusters that start at an earlier level. The others hold their level.
@@ -125,6 +138,7 @@ fn add_long_retention(mut plan: Plan) -> Plan {
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
     }
+    plan.setup.has_size_limit = plan.setup.has_backend && rng.random_ratio(1, 4);
     plan
 }
 
@@ -190,6 +204,8 @@ fn setup(rng: &mut StdRng) -> Setup {
         outbox_frames: of(rng, &[16, 16, 4096]),
         clients: rng.random_range(3..8),
         has_backend: false,
+        has_size_limit: false,
+        has_access: false,
         rests: false,
         pace_ms: of(rng, &[150, 400, 800, 1500]),
         tick_ms,

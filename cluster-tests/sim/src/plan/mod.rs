@@ -53,9 +53,12 @@ pub(crate) struct Setup {
     pub(crate) log_cache_bytes: u64,
     pub(crate) outbox_frames: u64,
     pub(crate) clients: usize,
-    /// Whether a backend uses rooms with retention rules. It needs feature level 9 and
-    /// ample memory.
+    /// Whether a backend uses rooms with retention rules. It needs feature level 9.
     pub(crate) has_backend: bool,
+    /// Whether the backend exceeds `retention_count`. A load would exceed it too.
+    pub(crate) has_size_limit: bool,
+    /// Whether the nodes have a policy, and users with tokens. It needs feature level 10.
+    pub(crate) has_access: bool,
     /// Whether the run ends with a check of the disks at rest. That needs `has_backend`, and the
     /// frequent erasures of `snapshots_eagerly`.
     pub(crate) rests: bool,
@@ -107,6 +110,8 @@ impl Default for Setup {
             outbox_frames: 64,
             clients: 4,
             has_backend: false,
+            has_size_limit: false,
+            has_access: false,
             rests: false,
             pace_ms: 500,
             tick_ms: 5,
