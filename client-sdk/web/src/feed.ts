@@ -170,9 +170,9 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
       if (isDamaged || !isSameLog) for (const room of rooms) gaps.add(room);
       if (!isDamaged) return yield* readForward(membership, term, after, through);
     }
-    const { events, more } = await readBackward(membership, term, through, options.last ?? 0);
+    const { events, more, holes } = await readBackward(membership, term, through, options.last ?? 0);
     feed.hasOlder = more;
-    yield [events, []];
+    yield [events, holes];
   }
 
   /** The position must not pass a gap until the application has handled it. */

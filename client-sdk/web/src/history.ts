@@ -18,17 +18,18 @@ export interface HistoryPage {
 }
 
 /** A page can be too large for a slow link, so the pages shrink after a lost link. The node omits a single event that keeps failing. */
-async function readPage(membership: Membership, scope: Scope, room: string, query: object, limit = PAGE_EVENTS_MAX): Promise<HistoryPage> {
+function readPage(membership: Membership, scope: Scope, room: string, query: object, limit = PAGE_EVENTS_MAX): Promise<HistoryPage> {
   const { connection } = membership;
   const args = () => [room, { ...query, limit: (limit = Math.min(limit, connection.pageEvents)) }];
   const afterLoss = () => {
     connection.pageEvents = Math.ceil(limit / PAGE_DIVISOR);
     return args();
   };
-  const page = await membership.read<HistoryPage>(scope, "history", args(), { afterLoss });
-  connection.pageEvents *= 2;
-  return page;
+  return membership.read<HistoryPage>(scope, "history", args(), { afterLoss });
 }
+
+/** Follows progress that a lost link cannot undo. Otherwise a read that restarts would reach the failed size again. */
+const growPages = ({ connection }: Membership) => (connection.pageEvents *= 2);
 
 /** Sorts entries. An event for several rooms remains once. */
 const merge = (entries: Entry[]): Entry[] =>
@@ -54,12 +55,13 @@ export async function* readForward(membership: Membership, scope: Scope, after: 
     const batch: Entry[] = [];
     for (const { events } of readers) while (events[0] && compare(events[0].offset, reached) <= 0) batch.push(events.shift() as Entry);
     yield [merge(batch), incomplete];
+    growPages(membership);
   }
 }
 
-/** Returns the newest `count` events before an offset. */
-export async function readBackward(membership: Membership, scope: Scope, before: string, count: number): Promise<HistoryPage> {
-  const result: HistoryPage = { events: [], complete: true, more: true, offset: before };
+/** Returns the newest `count` events before an offset. `holes` has the rooms that lack an event between others. */
+export async function readBackward(membership: Membership, scope: Scope, before: string, count: number): Promise<HistoryPage & { holes: string[] }> {
+  const result = { events: [] as Entry[], complete: true, more: true, offset: before, holes: [] as string[] };
   while (result.more && result.events.length < count) {
     const limit = Math.min(count - result.events.length, PAGE_EVENTS_MAX);
     const pages = await Promise.all(membership.rooms.map((room) => readPage(membership, scope, room, { before: result.offset }, limit)));
@@ -70,8 +72,10 @@ export async function readBackward(membership: Membership, scope: Scope, before:
     const isCut = known.length > limit;
     result.events.unshift(...taken);
     result.complete &&= pages.every(({ complete }) => complete);
+    result.holes.push(...membership.rooms.filter((_, index) => pages[index]?.more && !pages[index].complete));
     result.more = isCut || !!floor;
     result.offset = (isCut ? undefined : floor) ?? taken[0]?.offset ?? result.offset;
   }
+  growPages(membership);
   return result;
 }

@@ -48,7 +48,7 @@ function rust(t, room) {
   const child = spawn(cluster.binary, ["client", "--url", url, "--client-token-file", file, "--json", "--follow", room], { stdio: ["ignore", "pipe", "ignore"], env: {} });
   t.after(() => child.kill());
   const offsets = [];
-  createInterface(child.stdout).on("line", (line) => offsets.push(JSON.parse(line).offset));
+  createInterface(child.stdout).on("line", (line) => offsets.push(JSON.parse(line).meta.offset));
   return offsets;
 }
 
@@ -128,6 +128,6 @@ concurrently("an event that is too large for its reader", () => {
     const [room, medium] = [unique(), range(0, 4).map((number) => `${number}`.repeat(40_000))];
     await fill(room, [1, LARGE, ...medium]);
     const { log } = await follow((await user(t, { socket: LIMITED })).client, room, { last: 10 });
-    assert.deepEqual(log, [1, ...medium]);
+    assert.deepEqual(log, ["gap", 1, ...medium]);
   });
 });

@@ -108,8 +108,10 @@ struct ExactMeta {
 
 /// Returns the arguments and the metadata, with every digit of their numbers.
 fn exact_parts(message: &Message) -> (Vec<Box<RawValue>>, Option<ExactMeta>) {
-    let array = plain::compact(message.raw_json().as_bytes()).unwrap_or_default();
-    let parts: Vec<Box<RawValue>> = serde_json::from_str(array.get()).unwrap_or_default();
+    // The metadata can make an event too deep to be compacted.
+    let compact = plain::compact(message.raw_json().as_bytes());
+    let array = compact.as_deref().map_or(message.raw_json(), RawValue::get);
+    let parts: Vec<Box<RawValue>> = serde_json::from_str(array).unwrap_or_default();
     let mut parts = parts.into_iter().skip(1);
     let args = parts.by_ref().take(message.args.len()).collect();
     let meta = message.meta.as_ref().and(parts.next());
