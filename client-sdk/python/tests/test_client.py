@@ -99,6 +99,24 @@ async def test_a_lost_session_reports_each_room_that_cannot_continue(
     assert client.rooms == {"room", "live", "dm"}
 
 
+async def test_a_removal_during_an_absence_follows_the_events_of_its_room(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, proxy: Proxy
+) -> None:
+    earlier: list[list[object]] = []
+
+    def on_gap(_: Gap) -> None:
+        earlier.append(client.values)
+
+    async with Listener(cluster, namespace, urls=proxy.url, on_gap=on_gap) as client:
+        await client.join("room")
+        with proxy.offline():
+            await publisher.publish("room", "n", 1)
+            await cluster.post("/v1/sockets-leave", namespace=namespace, leave=["room"])
+            await publisher.publish("room", "n", 2)
+        await until(lambda: earlier)
+    assert (earlier, client.rooms) == ([[1]], set())
+
+
 @pytest.mark.parametrize("reconnects", [False, True])
 async def test_a_lost_permission_is_a_gap(
     cluster: Cluster, namespace: str, proxy: Proxy, reconnects: bool

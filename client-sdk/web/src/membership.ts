@@ -38,7 +38,7 @@ export class Membership {
     scope.add(connection.observers, {
       connecting: () => (named = rooms.filter((room) => !this.#needsToken(room))),
       connected: (session) => {
-        const lost = rooms.filter((room) => !session.rooms?.includes(room));
+        const lost = rooms.filter((room) => !session.rooms?.includes(room) && !session.removed?.includes(room));
         if (!session.recovered || !this.isJoined) this.join([], named.filter((room) => session.rooms?.includes(room)), session.offset);
         else if (lost.length || this.#hasLapsed()) this.join(lost);
         else observer.resumed();

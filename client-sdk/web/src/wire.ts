@@ -26,6 +26,8 @@ export interface Session {
   recovered: boolean;
   identity_hash?: string;
   rooms?: string[];
+  /** The replay has the events of these rooms, and then the notice of the removal. */
+  removed?: string[];
   /** Present if the node has decided about the rooms named in the connect. Every later event of `rooms` will be received. */
   offset?: string;
 }

@@ -140,6 +140,17 @@ concurrently("a client", () => {
     assert.equal((await watch(client.presence(room))).get().members.length, 1);
   });
 
+  it("receives the events before a removal that occurred while it was away", async (t) => {
+    const [ada, room] = [await user(t), unique()];
+    const seen = await follow(ada.client, room);
+    await ada.offline(async () => {
+      await fill(room, [1, 2]);
+      await cluster.api("sockets-leave", { rooms: [room], leave: [room] });
+      await fill(room, [3]);
+    });
+    await becomes(() => [seen.log, codesOf(seen)], [[1, 2], ["removed"]]);
+  });
+
   it("adds a room token's permissions to those of the policy if needsRoomToken says so", async (t) => {
     const [room, other] = [unique("live:"), unique("live:")];
     const getToken = ({ room }) => cluster.token({ sub: ada.sub, ...grant(room) });

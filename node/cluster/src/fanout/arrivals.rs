@@ -152,7 +152,8 @@ impl<S: SocketHooks> Fanout<S> {
                 if has_asked || is_refused && !socket.session.client().takes_codes() {
                     let has_joined = *joins_rooms && start.is_none();
                     let rooms = rooms_without_gap(&rooms, removals);
-                    socket.announce_session(verdict(loss), &rooms, has_joined, epoch);
+                    let removed = removed_by_server(removals);
+                    socket.announce_session(verdict(loss), &rooms, &removed, has_joined, epoch);
                 }
             }
             Opening::Moved {
@@ -233,6 +234,13 @@ impl<S: SocketHooks> Fanout<S> {
             catch_ups: Arc::<S>::clone(&self.sockets),
         }
     }
+}
+
+fn removed_by_server(removals: &[Removal]) -> Vec<Arc<str>> {
+    let by_server = (removals.iter()).filter(|it| it.cause == RemovalCause::Server);
+    Vec::from_iter(BTreeSet::from_iter(
+        by_server.map(|it| Arc::clone(&it.room)),
+    ))
 }
 
 /// Omits the rooms whose missed events the replay lacks, even if the session is in them again.

@@ -67,12 +67,14 @@ impl LocalSocket {
     }
 
     /// Repeats the content of CONNECT in an event, because most libraries hide that packet.
-    /// `rooms` shows a recovered client the removals that it has missed. If the connect
-    /// `has_joined` named rooms, the event takes the place of a join's acknowledgement.
+    /// `rooms` shows a recovered client the removals that it has missed, and `removed` those of the
+    /// server whose notices will follow. If the connect `has_joined` named rooms, the event takes
+    /// the place of a join's acknowledgement.
     pub(crate) fn announce_session(
         self: &Arc<Self>,
         resume: Resume,
         rooms: &[Arc<str>],
+        removed: &[Arc<str>],
         has_joined: bool,
         epoch: u64,
     ) {
@@ -98,6 +100,9 @@ impl LocalSocket {
         }
         if reason.is_none() || has_joined {
             session["rooms"] = self.shown_rooms(rooms).collect();
+        }
+        if self.meta.is_some() && self.shown_rooms(removed).next().is_some() {
+            session["removed"] = self.shown_rooms(removed).collect();
         }
         self.notify("roomcast:session", &session, epoch);
     }

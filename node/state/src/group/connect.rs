@@ -98,7 +98,7 @@ impl GroupState {
             session.subscription = Some(Box::new(subscription));
         }
         session.data_from_token &= self.log.has(Feature::UntrustedUsers);
-        session.has_meta &= self.log.has(Feature::StoredRemovals);
+        session.lacks_meta &= self.log.has(Feature::StoredRemovals);
         session.failures = failures;
         for room in &rooms {
             session.open(OpenInterval {

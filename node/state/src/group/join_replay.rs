@@ -66,11 +66,11 @@ impl GroupState {
         by_server: bool,
     ) -> OpResult {
         let is_enabled = self.log.has(Feature::JoinReplays);
-        let after = request
-            .after
-            .filter(|after| is_enabled && self.has_offset(after.epoch, after.index))
-            .map(|after| Position::new(after.index, after.op))
-            .filter(|after| *after < join);
+        let position = |after: command::Offset| match self.has_offset(after.epoch, after.index) {
+            true => Some(Position::new(after.index, after.op)),
+            false => self.log.end_before_loss(after.epoch),
+        };
+        let after = (request.after.and_then(position)).filter(|after| is_enabled && *after < join);
         let has_last = request.after.is_none() && self.log.has(Feature::RoomRules);
         let last_count = Some(request.last as usize).filter(|count| has_last && *count > 0);
         let rooms = distinct(rooms, |_| true);

@@ -117,7 +117,7 @@ impl GroupState {
         let session = self.sessions.get_mut(socket);
         session.failures = failures;
         session.forget_removals(received);
-        session.has_meta = resume.has_meta && features.has(Feature::StoredRemovals);
+        session.lacks_meta = !resume.has_meta && features.has(Feature::StoredRemovals);
         if let Some(subscription) = &mut session.subscription
             && features.has(Feature::JoinReplays)
         {
@@ -263,6 +263,14 @@ impl GroupState {
             }
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
             Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
+                // A subscriber that has received a lost event continues with the retained ones.
+                if let Some(end) = self.log.end_before_loss(offset.epoch)
+                    && session.subscription.is_some()
+                    && session.connected_at < self.log.lost_before()
+                {
+                    let start = self.cursor(&session.id).unwrap_or_default().max(end);
+                    return Ok((start.max(session.connected_at), ReplayPoint::default()));
+                }
                 // An unmodified client keeps its old offset after it is given a new session and
                 // pid. A client without that pid has not learned that its old session is gone.
                 let split_at = self.last_split_step(&session.namespace);

@@ -136,6 +136,12 @@ impl LogHead {
         self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
     }
 
+    /// Returns the last entry of an earlier epoch, if a loss of writes has followed that epoch.
+    pub(crate) fn end_before_loss(&self, epoch: u64) -> Option<Position> {
+        let ancestor = self.lineage.ancestors.iter().find(|it| it.epoch == epoch)?;
+        Some(Position::new(ancestor.shared_through, u32::MAX)).filter(|it| *it < self.lost_before())
+    }
+
     /// Whether this log continues a backup or copies of disks.
     pub(crate) fn is_restored(&self) -> bool {
         !self.lineage.ancestors.is_empty()

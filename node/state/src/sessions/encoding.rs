@@ -18,7 +18,7 @@ use crate::rooms::RoomNumbers;
 /// The bits of a session's flags. Below feature level 10 only the first is ever set, so the byte is
 /// the flag that older snapshots and gateways have in its place.
 const MANUAL: u8 = 1;
-const HAS_META: u8 = 2;
+const LACKS_META: u8 = 2;
 /// Each of these announces a field that follows the flags.
 const WAS_RESUMED: u8 = 4;
 const HAS_REMOVALS: u8 = 8;
@@ -43,7 +43,7 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
         cursor,
         held,
         manual: _,
-        has_meta: _,
+        lacks_meta: _,
         removals: _,
         failures: _,
         subscription,
@@ -101,7 +101,7 @@ fn write_flagged(out: &mut ValueWriter, session: &Session) {
     let was_resumed = session.resumed_at != Position::ZERO && session.subscription.is_none();
     let flags = [
         (MANUAL, session.manual),
-        (HAS_META, session.has_meta),
+        (LACKS_META, session.lacks_meta),
         (WAS_RESUMED, was_resumed),
         (HAS_REMOVALS, session.removals.is_some()),
         (HAS_FAILURES, session.failures.is_some()),
@@ -240,7 +240,7 @@ pub(crate) fn read_session(
             resumed_at = read_flagged(from, flags & WAS_RESUMED)?.unwrap_or_default();
             flags & MANUAL != 0
         },
-        has_meta: flags & HAS_META != 0,
+        lacks_meta: flags & LACKS_META != 0,
         removals: read_flagged(from, flags & HAS_REMOVALS)?.map(Box::new),
         failures: read_flagged(from, flags & HAS_FAILURES)?.map(Box::new),
         subscription: (from.option(|from| read_subscription(from, &mut resumed_at))?).map(Box::new),

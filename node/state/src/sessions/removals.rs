@@ -58,7 +58,7 @@ impl Session {
         rooms: &[Arc<str>],
         cause: RemovalCause,
     ) {
-        if rooms.is_empty() || cause == RemovalCause::Server && !self.has_meta {
+        if rooms.is_empty() || cause == RemovalCause::Server && self.lacks_meta {
             return;
         }
         let list = &mut self.removals.get_or_insert_default().list;

@@ -64,8 +64,9 @@ pub struct Session {
     /// If true, only the client's `ack` moves the cursor. It follows no owner, and a resume does
     /// not move it.
     pub manual: bool,
-    /// Whether the client asks for metadata. It stays false below feature level 10.
-    pub(crate) has_meta: bool,
+    /// Whether the client is known to have no metadata. It is false for a connection that began
+    /// below feature level 10.
+    pub(crate) lacks_meta: bool,
     /// Set if the client may not know of some removals from rooms.
     pub(super) removals: Option<Box<RemovalList>>,
     /// Set if the client may be unable to receive some events.
@@ -176,7 +177,7 @@ impl Session {
             cursor: position,
             held: None,
             manual: connect.manual,
-            has_meta: connect.has_meta,
+            lacks_meta: !connect.has_meta,
             removals: None,
             failures: None,
             subscription: None,

@@ -276,6 +276,50 @@ fn a_loss_is_repeated_until_something_of_the_new_subscription_has_arrived() {
 }
 
 #[test]
+fn a_subscriber_and_a_join_continue_after_the_offset_of_a_lost_event() {
+    let mut log = Log::new("level=10");
+    log.run("connect s1 pid=p1 / name=mail");
+    log.run("join s1#1 a");
+    let last = log.publish("a");
+    log.apply(&format!("epoch 8 through={} loss=1", last.index), &[]);
+    log.apply("register 11 node=1", &[]);
+    let mut batches = 1..;
+    let mut run = |operation: &str| {
+        let batch = format!("batch 11 {}", batches.next().expect("a number"));
+        match log.apply(&batch, &[operation]).pop() {
+            Some(Effect::Op { result, .. }) => result,
+            other => panic!("{other:?}"),
+        }
+    };
+    run("publish server / to=a [2]");
+    let lost = format!("7:{}.0", last.index + 1);
+    let end = Position::new(last.index, u32::MAX);
+
+    let resumed = run(&format!("resume p1 / name=mail at={lost}"));
+    let OpResult::Resume(Verdict::Recovered { start, loss, .. }) = resumed else {
+        panic!("{resumed:?}");
+    };
+    assert_eq!((start, loss), (end, Some(ResumeRefusal::Dropped)));
+
+    run("connect s2 pid=p2 /");
+    let OpResult::Joined(join) = run(&format!("join s2#1 a after={lost}")) else {
+        panic!("the join is rejected");
+    };
+    assert_eq!((join.start, join.complete), (end, false));
+}
+
+#[test]
+fn a_session_from_level_9_stores_a_removal_after_the_level_has_risen() {
+    let mut log = Log::new("level=9");
+    log.run("connect s1 pid=p1 / meta=yes");
+    log.run("join s1#1 a");
+    log.apply("level 10", &[]);
+    log.run("sockets-leave / a");
+    let session = log.state.sessions().next().expect("a session");
+    assert_eq!(session.removals().len(), 1);
+}
+
+#[test]
 fn an_event_that_was_not_for_the_session_is_not_lost() {
     let mut log = Log::new("level=7 retention_count=2");
     let [sent, _excluded] = ["a", "a"].map(|room| log.publish(room));

@@ -484,6 +484,20 @@ impl Model {
         if session.identity != resume.identity {
             return Err(ResumeRefusal::OtherIdentity);
         }
+        let lost_after = match &resume.offset {
+            Some(Offset::Known(known)) if !self.has_offset(known) => self.end_before_loss(known),
+            _ => None,
+        };
+        if let Some(end) = lost_after
+            && session.subscriber.is_some()
+            && session.connect < self.loss.1
+        {
+            let start = end.max(session.cursor).max(session.connect);
+            return match self.lost(&self.restricted(id, resume), start) {
+                true => Err(ResumeRefusal::Dropped),
+                false => Ok((id, start)),
+            };
+        }
         let start = match &resume.offset {
             None => begin,
             Some(Offset::Unreadable(_)) => return Err(ResumeRefusal::Invalid),

@@ -46,6 +46,13 @@ impl Model {
             .collect()
     }
 
+    /// The last entry of an offset's epoch, if that epoch ended before the latest loss of writes.
+    pub(crate) fn end_before_loss(&self, offset: &command::Offset) -> Option<Position> {
+        let shared = self.inherited.iter().filter(|it| it.0 == offset.epoch);
+        let end = Position::new(shared.map(|it| it.1).max()?, u32::MAX);
+        (end < self.loss.1).then_some(end)
+    }
+
     /// Whether lost writes or an undeliverable event prevent the recovery of an ordinary session.
     pub(crate) fn needs_new_session(&self, session: &ModelSession, start: Position) -> bool {
         let is_pending = |(at, trial): (Position, &command::Trial)| {

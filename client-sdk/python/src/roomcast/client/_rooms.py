@@ -34,6 +34,8 @@ class Rooms:
         self._adding: list[str] = []
         # The rooms whose leave may have been applied without an acknowledgement so far.
         self._leaving: set[str] = set()
+        # The rooms whose removal the current connection's replay will announce.
+        self.removed: set[str] = set()
 
     async def for_connect(self, auth: Mapping[str, object]) -> list[str]:
         """The initial rooms that a connect with this `auth` can name."""
@@ -83,7 +85,7 @@ class Rooms:
         """Repeats leaves, and joins all pending rooms. Raises only temporary failures."""
         for name in sorted(self._inbox.received.leaving):
             await self._repeat_leave(connection, name)
-        pending = sorted(self._inbox.received.pending.difference(self._adding))
+        pending = sorted(self._inbox.received.pending.difference(self._adding, self.removed))
         for batch, token in await self._batches(pending):
             await self._restore(connection, batch, token, self._inbox.received.after(batch))
 
@@ -106,7 +108,7 @@ class Rooms:
     def keep_only(self, current: set[str]) -> None:
         """Reports the rooms from which the server has removed the client while it was away."""
         position = self._inbox.received
-        kept = current | position.pending | self._leaving
+        kept = current | position.pending | self._leaving | self.removed
         # Without an offset, a backend has handled the join, and may have used another name.
         if names := [name for name, room in position.rooms.items() if room and name not in kept]:
             self._remove(names)

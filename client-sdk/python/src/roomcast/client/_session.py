@@ -233,6 +233,7 @@ class Session:
     def _begin_session(self, session: dict[str, Any], start: str) -> None:
         position, epoch = self._inbox.received, epoch_of(start)
         reason = None if session["reason"] == "new" else session["reason"]
+        self._rooms.removed = set(session.get("removed", ()))
         # A subscriber's name can recover a newer session than the one that this client knows.
         if not position.pid or session["pid"] != position.pid:
             is_lost = reason or position.pid or self.id
