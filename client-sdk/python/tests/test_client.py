@@ -114,7 +114,8 @@ async def test_a_removal_during_an_absence_follows_the_events_of_its_room(
             await cluster.post("/v1/sockets-leave", namespace=namespace, leave=["room"])
             await publisher.publish("room", "n", 2)
         await until(lambda: earlier)
-    assert (earlier, client.rooms) == ([[1]], set())
+    assert earlier == [[1]]
+    assert not client.rooms
 
 
 @pytest.mark.parametrize("reconnects", [False, True])

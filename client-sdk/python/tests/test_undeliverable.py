@@ -32,8 +32,10 @@ async def test_generated_events_and_pages_arrive(
         await client.join("room")
         for _ in range(40):
             args = [pick(VALUES), nested(pick([0, 95, 98])), *range(pick([0, 300]))][: pick([0, 1, 500])]
-            source, name = pick([(publisher, pick(NAMES)), (sender, "n")])
-            offsets.append((await source.publish("room", name, *args)).offset)
+            if pick([False, True]):
+                offsets.append((await publisher.publish("room", pick(NAMES), *args)).offset)
+            else:
+                offsets.append((await sender.publish("room", "n", *args)).offset)
         await until(lambda: len(events) == len(offsets))
         page, read = {"offset": None, "more": True}, []
         while page["more"]:

@@ -48,12 +48,9 @@ impl GroupState {
         self.namespaces
             .check_count(&connect.namespace, &self.settings)?;
         let identity = connect.identity.as_deref();
-        self.namespaces.check_share(
-            &connect.namespace,
-            identity,
-            &self.settings,
-            self.log.features(),
-        )?;
+        let features = self.log.features();
+        self.namespaces
+            .check_share(&connect.namespace, identity, &self.settings, features)?;
         let token = self
             .access
             .check_token(&self.log, identity, connect.token.as_ref())?;
@@ -63,19 +60,13 @@ impl GroupState {
             self.admit_connect(&connect, &rooms)?;
         }
         self.check_not_late(&connect, &evicted)?;
-        let (loss, failures) = (
-            self.subscriber_loss(&connect),
-            self.inherited_failures(&connect),
-        );
+        let loss = self.subscriber_loss(&connect);
+        let failures = self.inherited_failures(&connect);
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
 
-        self.namespaces.charge_to(
-            &connect.namespace,
-            identity,
-            &self.settings,
-            self.log.features(),
-        );
+        self.namespaces
+            .charge_to(&connect.namespace, identity, &self.settings, features);
         let namespace = self.namespace_mut(&connect.namespace);
         let name = Arc::clone(&namespace.name);
 

@@ -71,6 +71,10 @@ impl GroupState {
         if is_late && (resume.moved || loses_something || self.log.has(Feature::LateAttempts)) {
             return Err(Refusal::Stale);
         }
+        // For the same reason, a move must not undo the closure for a revoked room token.
+        if resume.moved && !session.is_connected() && self.log.has(Feature::LateAttempts) {
+            return Err(Refusal::Stale);
+        }
         // A late resume may be an earlier attempt of the client that is connected now.
         let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
         let loss = self.unconfirmed_loss(session, resume);

@@ -227,6 +227,15 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
 }
 
 #[test]
+fn a_move_does_not_reopen_a_connection_that_the_log_has_closed() {
+    let mut log = Log::new("level=10");
+    log.run("connect s1 pid=p1 /");
+    log.run("away s1#1");
+    let (_, result) = log.run("resume p1 / generation=1 moved=yes");
+    assert_eq!(result, OpResult::Refused(Refusal::Stale));
+}
+
+#[test]
 fn an_attempt_that_arrived_before_the_last_resume_is_not_a_takeover() {
     let mut log = Log::new("level=7");
     let (connect, _) = log.run("connect s1 pid=p1 / name=mail");

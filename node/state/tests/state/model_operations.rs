@@ -567,7 +567,9 @@ impl Model {
             true => session.resumed.index > resume.seen_index.unwrap_or(u64::MAX),
             false => session.is_newer_than(resume.seen_index),
         };
-        is_newer || ![0, session.generation].contains(&resume.generation)
+        is_newer
+            || ![0, session.generation].contains(&resume.generation)
+            || resume.moved && session.away_until_us.is_some()
     }
 
     fn wanted(&self, resume: &command::Resume) -> Result<SocketId, ResumeRefusal> {

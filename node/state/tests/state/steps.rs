@@ -216,18 +216,19 @@ impl World {
             28 => self.delete(act),
             29 => self.lose(act),
             24..=26 => sockets(act, namespace, (rooms, except), shared),
-            14 => {
-                let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
-                let offset = Some(self.offset(epoch, act.number));
-                Kind::Acknowledge(command::Acknowledge {
-                    socket,
-                    offset,
-                    replayed: None,
-                })
-            }
+            14 => self.acknowledge(act, socket),
             _ => publish(act, socket, namespace, (rooms, except)),
         };
         command::Op { kind: Some(kind) }
+    }
+
+    fn acknowledge(&self, act: &Act, socket: Option<command::SocketRef>) -> Kind {
+        let epoch = self.some_epoch(act) + u64::from(act.number.is_multiple_of(50));
+        Kind::Acknowledge(command::Acknowledge {
+            socket,
+            offset: Some(self.offset(epoch, act.number)),
+            replayed: None,
+        })
     }
 
     /// Builds a node's `AcknowledgeAll` for a slightly earlier position.
@@ -297,8 +298,8 @@ impl World {
             socket,
             event: Some(command::Position { index, op }),
             attempts_max: [1, 1, 2, 0][act.number as usize % 4],
-            exceeds_parser: act.number % 5 == 0,
-            sent_at: (event.is_some() && act.number % 3 > 0)
+            exceeds_parser: act.number.is_multiple_of(5),
+            sent_at: (event.is_some() && !act.number.is_multiple_of(3))
                 .then_some(command::Position { index, op }),
         })
     }
@@ -392,8 +393,8 @@ impl World {
                     .collect(),
             }),
             replayed: None,
-            has_meta: act.number % 3 > 0,
-            has_policy: act.pick % 3 > 0,
+            has_meta: !act.number.is_multiple_of(3),
+            has_policy: !act.pick.is_multiple_of(3),
         })
     }
 
