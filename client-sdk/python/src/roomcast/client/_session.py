@@ -209,7 +209,7 @@ class Session:
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         # The API can publish any name. Only the node's own events have no offset.
-        notice = name if meta["offset"] is None else None
+        notice = name if meta.get("offset") is None else None
         if notice == "roomcast:session":
             self.user.begin_session(self._auth, args[0], meta)
             self._begin_session(args[0], meta["resume"])
