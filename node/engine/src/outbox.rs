@@ -294,28 +294,21 @@ impl Outbox {
     /// This paces a catch-up from the log. It reserves nothing, so several callers may share the
     /// free space.
     pub(crate) async fn space(&self, bytes: usize) -> Result<(), Closed> {
-        loop {
-            let mut notified = pin!(self.space.notified());
-            notified.as_mut().enable();
-            {
-                let mut state = self.state.lock();
-                if state.closed {
-                    return Err(Closed);
-                }
-                let may_grow =
-                    state.frames == 0 || !self.account.memory().deliveries.is_half_full();
-                if may_grow && state.is_low(self.limits) && state.fits(bytes, self.limits) {
-                    return Ok(());
-                }
-                state.waiting = true;
-            }
-            notified.await;
-        }
+        self.wait_until(move |state| {
+            let may_grow = state.frames == 0 || !self.account.memory().deliveries.is_half_full();
+            may_grow && state.is_low(self.limits) && state.fits(bytes, self.limits)
+        })
+        .await
     }
 
     /// Waits until the messages that were pushed before the call are written.
     pub(crate) async fn flushed(&self) -> Result<(), Closed> {
         let pushed = self.pushed();
+        self.wait_until(move |state| state.written >= pushed).await
+    }
+
+    /// Checks a condition each time that writes have freed space.
+    async fn wait_until(&self, is_met: impl Fn(&State) -> bool) -> Result<(), Closed> {
         loop {
             let mut notified = pin!(self.space.notified());
             notified.as_mut().enable();
@@ -323,7 +316,7 @@ impl Outbox {
                 let mut state = self.state.lock();
                 if state.closed {
                     return Err(Closed);
-                } else if state.written >= pushed {
+                } else if is_met(&state) {
                     return Ok(());
                 }
                 state.waiting = true;
