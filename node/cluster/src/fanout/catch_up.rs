@@ -247,10 +247,11 @@ impl CatchUp {
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));
                 let own = self.replica.event_offset(at.offset.epoch, event.position);
-                let view = MetaView::of(socket, &event, || rooms.clone());
+                let view = MetaView::of(socket, &event, || rooms);
                 let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
                 let treatment = caution.examine(session, (&event, join), shows_sender)?;
                 let frames = if treatment == Treatment::Skip {
+                    let rooms = session.replayed_rooms(join, &event).unwrap_or_default();
                     socket.gap_notice(rooms, own, at)
                 } else {
                     let meta = view.map(|view| view.replayed(&event, own, at));

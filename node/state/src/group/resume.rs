@@ -71,7 +71,7 @@ impl GroupState {
         if is_late && (resume.moved || loses_something || self.log.has(Feature::LateAttempts)) {
             return Err(Refusal::Stale);
         }
-        // For the same reason, a move must not undo the closure for a revoked room token.
+        // A move checks no permissions, so it must not undo the closure for a revoked room token.
         if resume.moved && !session.is_connected() && self.log.has(Feature::LateAttempts) {
             return Err(Refusal::Stale);
         }
@@ -79,6 +79,7 @@ impl GroupState {
         let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
         let loss = self.unconfirmed_loss(session, resume);
         let loss = loss.filter(|_| !resume.moved && self.log.has(Feature::JoinReplays));
+        let has_replays = session.replays.is_some();
         let left = restricted.map(|restricted| self.restrict(ctx.position, restricted, effects));
         if !resume.moved {
             self.begin_connection(ctx.position, &socket, (start, point), loss, resume);
@@ -90,9 +91,7 @@ impl GroupState {
                 self.store_removal(ctx.position, &socket, &left, cause);
             }
         }
-        if self.sessions[&socket].replays.is_some()
-            && let Some(replays) = &mut self.sessions.get_mut(&socket).replays
-        {
+        if has_replays && let Some(replays) = &mut self.sessions.get_mut(&socket).replays {
             replays.resumed = point;
         }
         let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
@@ -112,9 +111,15 @@ impl GroupState {
         resume: &command::Resume,
     ) {
         let (session, features) = (&self.sessions[socket], self.log.features());
-        let failures = self.failures_after_resume(session, (start, point));
-        let failures = failures.filter(|_| presents_pid(session, resume));
-        let received = self.cursor(socket).unwrap_or_default().min(start);
+        let failures = match presents_pid(session, resume) {
+            true => self.failures_after_resume(session, (start, point)),
+            false => None,
+        };
+        // Few sessions have removals, and the cursor needs several lookups.
+        let received = match session.removals() {
+            [] => Position::ZERO,
+            _ => self.cursor(socket).unwrap_or_default().min(start),
+        };
         if let Some(pid) = self.pid_after_lost_writes(session) {
             self.sessions.replace_pid(socket, pid);
         }
