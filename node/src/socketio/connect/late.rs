@@ -8,6 +8,8 @@
 //! That also rejects a client that is still there, if its node lags or its connection is old. The
 //! node therefore sends a PING. The PONG proves that the client has used the connection after the
 //! rejection, and the node repeats the attempt. A Socket.IO 2 client must reconnect instead.
+//!
+//! A connection can outlive a rollback of the log, so an entry is noted with its epoch.
 
 use std::sync::Arc;
 
@@ -22,20 +24,45 @@ use super::{AttachError, AttachedSocket, ConnectParams, Connecting};
 /// How often one CONNECT is submitted. Only clients that compete for one session need a third try.
 const SUBMISSIONS_MAX: usize = 3;
 
+/// An entry that the node has applied. The default value stands for the log's start.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct SeenEntry {
+    pub(super) epoch: u64,
+    pub(super) index: u64,
+}
+
+impl SeenEntry {
+    pub(super) fn now(group: &Group) -> Self {
+        group.with_state(|state| Self {
+            epoch: state.epoch().unwrap_or(0),
+            index: state.position().index,
+        })
+    }
+
+    /// Returns the entry's index, or 0 if a rollback may have given that index to a later entry.
+    ///
+    /// The result is valid for one submission. A rollback ends the node's incarnation, and with it
+    /// all submitted operations. The node knows the new epoch before its next incarnation begins.
+    pub(super) fn index_in(self, group: &Group) -> u64 {
+        let is_in_log = group.with_state(|state| state.has_offset(self.epoch, self.index));
+        if is_in_log { self.index } else { 0 }
+    }
+}
+
 /// The last entry of each group that the node had applied when it opened a connection.
 #[derive(Debug, Default)]
-pub(crate) struct Opened(Box<[u64]>);
+pub(crate) struct Opened(Box<[SeenEntry]>);
 
 impl Opened {
     /// Must be called before OPEN can be written.
     pub(crate) fn now(cluster: &Cluster) -> Self {
         let groups = cluster.groups().iter();
-        Self(groups.map(|group| group.fanned_out().index).collect())
+        Self(groups.map(|group| SeenEntry::now(group)).collect())
     }
 
     /// Returns the entry of a group. The default value has none, and stands for the log's start.
-    pub(crate) fn index(&self, group: &Group) -> u64 {
-        self.0.get(group.id as usize).copied().unwrap_or(0)
+    pub(crate) fn entry(&self, group: &Group) -> SeenEntry {
+        self.0.get(group.id as usize).copied().unwrap_or_default()
     }
 }
 
@@ -56,15 +83,14 @@ impl Connecting {
             if !is_late || submissions == SUBMISSIONS_MAX {
                 return entered;
             }
-            // The state is ahead of the fan-out, which has reported the rejection.
-            let index = self.group().with_state(|state| state.position().index);
+            let entry = SeenEntry::now(self.group());
             if !Box::pin(self.session.round_trip()).await {
                 probe!("abandoned attempt dropped");
                 metrics::late_attempts().increment(1);
                 return entered;
             }
             probe!("attempt repeated after a round trip");
-            (params.seen_index, params.seen_session) = (Some(index), None);
+            (params.seen_entry, params.seen_session) = (Some(entry), None);
         }
     }
 }

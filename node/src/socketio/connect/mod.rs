@@ -30,6 +30,7 @@ use admission::data_claim;
 use bytes::Bytes;
 use errors::{invalid_subscriber, subscriber_error};
 use failure::{AttachError, outcome};
+use late::SeenEntry;
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
 use roomcast_cluster::{
@@ -82,7 +83,7 @@ pub(crate) struct Connecting {
     pub(crate) slot: Arc<Slot>,
     pub(super) connect_queue: Arc<ConnectQueue>,
     /// The last entry of the namespace's group that this node had applied before OPEN.
-    pub(super) opened_at: u64,
+    pub(super) opened_at: SeenEntry,
 }
 
 /// The parameters of an admitted client that go into its `Connect` or `Resume` operation.
@@ -118,7 +119,7 @@ pub(super) struct ConnectParams {
     /// Identifies the client's token, so that it can be revoked.
     pub(super) token: Option<Token>,
     /// An entry that this node had applied while the client still used the connection.
-    pub(super) seen_index: Option<u64>,
+    pub(super) seen_entry: Option<SeenEntry>,
     /// The session of the client's `pid`, with its generation when the client arrived.
     pub(super) seen_session: Option<(SocketId, u64)>,
 }
@@ -266,7 +267,7 @@ impl Connecting {
             has_marker: !recoverable && is_offered && self.is_browser(),
             meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
             names_rooms: payload.named_rooms.is_some(),
-            seen_index: Some(self.opened_at).filter(|_| !is_planted("late-attempt-accepted")),
+            seen_entry: Some(self.opened_at).filter(|_| !is_planted("late-attempt-accepted")),
             seen_session,
             ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
         }
@@ -590,7 +591,7 @@ impl Connecting {
             replayed: previous.replayed,
             moved: false,
             generation: seen_generation,
-            seen_index: params.seen_index,
+            seen_index: None,
             subscriber,
             manual: params.manual,
             has_meta: params.meta.is_some(),
@@ -607,7 +608,7 @@ impl Connecting {
         let opening = params.opening(None);
         let attach = |reply| self.attach_request(params, pid, None, opening.clone(), reply);
         match self
-            .submit_until(deadline, &Kind::Resume(resume), attach)
+            .submit_until(deadline, &Kind::Resume(resume), params.seen_entry, attach)
             .await
         {
             (Attached::Socket { socket, recovered }, group) => Ok(Ok((socket, group, recovered))),
@@ -633,6 +634,7 @@ impl Connecting {
             .map(|pid| pid.0.to_vec().into());
         // Any other connect affects no existing session.
         let may_be_late = params.subscriber.is_some() || params.identity.is_some();
+        let seen = params.seen_entry.filter(|_| may_be_late);
         let pid = self.cluster.entropy().pid();
         let connect = Connect {
             id: id.0.to_vec().into(),
@@ -647,7 +649,7 @@ impl Connecting {
             manual: params.manual,
             end_subscriber: params.subscriber.as_ref().is_some_and(|of| of.end),
             token: params.token.clone(),
-            seen_index: params.seen_index.filter(|_| may_be_late),
+            seen_index: None,
             seen_generation: rejection.map_or(0, |it| it.generation),
             has_meta: params.meta.is_some(),
             previous_pid: previous_pid.unwrap_or_default(),
@@ -655,7 +657,7 @@ impl Connecting {
         let kind = Kind::Connect(connect);
         let opening = params.opening(rejection.map(|it| it.reason));
         let attach = |reply| self.attach_request(params, pid, Some(id), opening.clone(), reply);
-        match self.submit_until(deadline, &kind, attach).await {
+        match self.submit_until(deadline, &kind, seen, attach).await {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
             (Attached::Failed(failure), _) => Err(failure.into()),
             (Attached::Refused(Refusal::NamespacesFull), group) => {
@@ -687,7 +689,7 @@ impl Connecting {
     }
 
     /// Submits an operation, and retries while there is no leader, until the deadline passes or the
-    /// client disconnects.
+    /// client disconnects. Each submission of a connect or a resume gets the index of `seen`.
     ///
     /// A socket that has already been attached is always returned. Otherwise no task would ever
     /// disconnect it.
@@ -695,12 +697,19 @@ impl Connecting {
         &self,
         deadline: Instant,
         kind: &Kind,
+        seen: Option<SeenEntry>,
         attach: impl Fn(oneshot::Sender<Attached>) -> Attach,
     ) -> (Attached, Arc<Group>) {
         loop {
             let group = Arc::clone(self.cluster.group_of(&self.namespace));
             let (reply, mut attached) = oneshot::channel();
-            group.submit(kind.clone(), Completion::Attach(Box::new(attach(reply))));
+            let mut kind = kind.clone();
+            if let Kind::Connect(Connect { seen_index, .. })
+            | Kind::Resume(Resume { seen_index, .. }) = &mut kind
+            {
+                *seen_index = seen.map(|entry| entry.index_in(&group));
+            }
+            group.submit(kind, Completion::Attach(Box::new(attach(reply))));
             let answered = tokio::select! {
                 biased;
                 answered = &mut attached => answered.ok(),

@@ -42,7 +42,7 @@ fn ann(issued_s: u64, id: &str) -> ConnectParams {
         meta: None,
         channel: None,
         has_policy: false,
-        seen_index: None,
+        seen_entry: None,
         seen_session: None,
         identity: Some("ann".to_owned()),
         data: Bytes::new(),
@@ -78,7 +78,7 @@ async fn connect(
         ),
         handler,
         connect_queue: Arc::default(),
-        opened_at: 0,
+        opened_at: SeenEntry::default(),
     };
     let previous = previous.map(|socket| PreviousSession {
         pid: Some(socket.pid),
@@ -206,17 +206,25 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
             .unwrap()
             .is_in("granted")
     };
-    let without_rooms = |seen_index, seen_session| ConnectParams {
-        seen_index: Some(seen_index),
+    let without_rooms = |seen_entry, seen_session| ConnectParams {
+        seen_entry: Some(seen_entry),
         allowed: Some(Allowed::default()),
         seen_session,
         ..ann(1, "")
     };
 
-    // A node that is far behind has not seen the session at all.
-    let now = group.view().position().index;
-    for (index, seen) in [(now, Some((first.id, first.generation))), (0, None)] {
-        let delayed = connect(&node, &without_rooms(index, seen), Some(&first)).await;
+    let now = SeenEntry::now(&group);
+    let before_rollback = SeenEntry {
+        epoch: now.epoch ^ 1,
+        index: now.index + 1_000,
+    };
+    for (entry, seen) in [
+        (now, Some((first.id, first.generation))),
+        // A node that is far behind has not seen the session at all.
+        (SeenEntry { index: 0, ..now }, None),
+        (before_rollback, None),
+    ] {
+        let delayed = connect(&node, &without_rooms(entry, seen), Some(&first)).await;
         assert_eq!(outcome(&delayed), "unavailable");
         assert!(is_in_room() && !newer.session.is_closed());
     }

@@ -573,7 +573,7 @@ impl ClientConnection {
             customer: handler
                 .customer(&namespace)
                 .map(|it| (it, Arc::clone(&self.counted))),
-            opened_at: self.opened.index(self.clients.cluster.group_of(&namespace)),
+            opened_at: self.opened.entry(self.clients.cluster.group_of(&namespace)),
             namespace,
             handler,
             slot,

@@ -242,7 +242,7 @@ impl Connecting {
         };
         let attach = |reply| self.attach_request(&params, pid, None, opening.clone(), reply);
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        self.submit_until(deadline, &Kind::Resume(resume), attach)
+        self.submit_until(deadline, &Kind::Resume(resume), None, attach)
             .await
     }
 }
