@@ -48,7 +48,7 @@ impl NamespaceState {
             self.keys.read_charged(from)?;
             self.creator = Wire::get(from)?;
         }
-        self.events.read_states(from, &self.rooms)?;
+        self.events.read_states(from)?;
         if from.format.has(Feature::Fences) {
             self.frozen_until_us = from.int()?;
         }

@@ -15,7 +15,7 @@ use super::{RetainedEvents, Transitions};
 use crate::eviction::Publisher;
 use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
-use crate::rooms::{RoomNumbers, RoomTable};
+use crate::rooms::RoomNumbers;
 
 impl RetainedEvents {
     /// Writes the events, and how many of them are charged.
@@ -66,11 +66,7 @@ impl RetainedEvents {
         }
     }
 
-    pub(crate) fn read_states(
-        &mut self,
-        from: &mut ValueReader<'_>,
-        rooms: &RoomTable,
-    ) -> Decoded<()> {
+    pub(crate) fn read_states(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         if from.format.has(Feature::RoomRules) {
             self.read_protected(from)?;
             self.extended = Extended::read(from, &mut self.queue)?;
@@ -78,7 +74,7 @@ impl RetainedEvents {
         self.queue.read_rebuild(from)?;
         if from.format.has(Feature::Grace) {
             self.acknowledged = from.option(ValueReader::position)?;
-            self.hidden = Hidden::read(from, rooms)?;
+            self.hidden = Hidden::read(from, self.queue.iter())?;
         }
         Ok(())
     }

@@ -9,7 +9,6 @@ use roomcast_types::ids::Position;
 use super::event::EventMeta;
 use crate::collections::{Positions, SortedMap};
 use crate::format::{SnapshotError, ValueReader, ValueWriter};
-use crate::rooms::RoomTable;
 
 /// The name of the list of events for the whole namespace. No room has this name.
 const BROADCASTS: &str = "";
@@ -89,12 +88,13 @@ impl Hidden {
         }
     }
 
-    pub(super) fn read(
+    /// Reads the index, which must list only `events`, each under all of its rooms.
+    pub(super) fn read<'a>(
         from: &mut ValueReader<'_>,
-        rooms: &RoomTable,
+        events: impl Iterator<Item = &'a EventMeta>,
     ) -> Result<Self, SnapshotError> {
         let invalid = Err(SnapshotError::Invalid("hidden event"));
-        let mut hidden = Self {
+        let mut stored = Self {
             event_count: from.count()?,
             through: from.position()?,
             ..Self::default()
@@ -103,25 +103,29 @@ impl Hidden {
             let (name, mut list) = (from.text()?, Positions::default());
             for _ in 0..from.count()? {
                 let position = from.position()?;
-                if position <= list.last().unwrap_or_default() || position > hidden.through {
+                if position <= list.last().unwrap_or_default() {
                     return invalid;
                 }
                 list.push(position);
             }
-            let name = match rooms.find(&name) {
-                Some((shared, _)) => Arc::clone(shared),
-                None if *name == *BROADCASTS => name,
-                None => return invalid,
-            };
-            if hidden.by_room.last().is_some_and(|(last, _)| *last >= name) {
+            if stored.by_room.last().is_some_and(|(last, _)| *last >= name) {
                 return invalid;
             }
-            hidden.position_count += list.len();
-            hidden.by_room.push((name, list));
+            stored.position_count += list.len();
+            stored.by_room.push((name, list));
         }
-        match hidden.event_count <= hidden.position_count {
-            true => Ok(hidden),
-            false => invalid,
+        // The rebuilt index shares the names of its rooms with the events.
+        let mut hidden = Self::default();
+        for event in events.take_while(|event| event.position <= stored.through) {
+            hidden.set(event, stored.contains(event));
+        }
+        if hidden.event_count > 0 {
+            hidden.through = stored.through;
+        }
+        if hidden == stored {
+            Ok(hidden)
+        } else {
+            invalid
         }
     }
 }
