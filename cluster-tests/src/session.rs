@@ -85,7 +85,7 @@ impl Session {
         loop {
             let packet = self.wire.packet(ANSWER_WITHIN).await?;
             match (packet.kind, packet.id) {
-                ('3', id) if id == Some(self.last_id) => return Ok(packet.data[0].clone()),
+                ('3' | '6', id) if id == Some(self.last_id) => return Ok(packet.data[0].clone()),
                 _ => self.keep(packet)?,
             }
         }

@@ -1,14 +1,19 @@
 //! Tests that replays and history pages meet exactly, at every position within and between log
 //! entries, on a member and on a thin gateway.
 
+use std::time::Duration;
+
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::session::Session;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 /// Each word is a batch, and each letter is the room of one event.
 const BATCHES: &str = "baaabba a aab";
 const GATEWAY: usize = 1;
+/// Many times the retention, for a loaded machine.
+const EXPIRY_WAIT: Duration = Duration::from_secs(30);
 
 /// Returns the numbers of a room's events, which count from 0.
 fn all(room: &str) -> Vec<u64> {
@@ -164,6 +169,46 @@ async fn replays_and_history_pages_have_no_gap_or_overlap_at_any_offset() {
         }
         for last in 1..=events.len() + 1 {
             check_last(&cluster, node, last).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_shortened_backward_page_does_not_report_the_gap_of_older_pages() {
+    let spec = ClusterSpec::new(1).gateways(1).flag("--retention", "1s");
+    let spec = spec.flag("--retention-by-room", "/#large=last:4,/#binary=last:50");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    cluster.wait_thin(GATEWAY).await.unwrap();
+    // A page holds half of what a room retains, because of the bytes or of the attachments.
+    let large = json!({ "args": ["x".repeat(100_000)] });
+    let placeholder = |num| json!({ "_placeholder": true, "num": num });
+    let placeholders = Vec::from_iter((0..10).map(placeholder));
+    let binary = json!({ "args": placeholders, "attachments": vec!["AA=="; 10] });
+    for (room, mut body, half) in [("large", large, 2), ("binary", binary, 25)] {
+        (body["rooms"], body["event"]) = (json!([room]), json!(room));
+        for _ in 0..=2 * half {
+            let body = body.to_string();
+            let response = http::post(cluster.addrs[0].api, "/v1/publish", &body).await;
+            assert_eq!(response.unwrap().status, 200);
+        }
+        for node in [0, GATEWAY] {
+            let mut reader = Reader::open(&cluster, node).await;
+            let end = reader.join(json!(room), json!({})).await;
+            let deadline = Instant::now() + EXPIRY_WAIT;
+            while reader.page(room, json!({ "limit": 1 })).await["complete"] == true {
+                assert!(Instant::now() < deadline, "the first event has not expired");
+                sleep(Duration::from_millis(100)).await;
+            }
+            let newer = reader.page(room, json!({ "before": end })).await;
+            let older = reader
+                .page(room, json!({ "before": newer["offset"] }))
+                .await;
+            let summary = |page: &Value| {
+                let count = page["events"].as_array().unwrap().len();
+                json!([count, page["more"], page["complete"]])
+            };
+            assert_eq!(summary(&newer), json!([half, true, true]), "{room}");
+            assert_eq!(summary(&older), json!([half, false, false]), "{room}");
         }
     }
 }

@@ -141,6 +141,8 @@ pub(crate) struct HistoryEntries {
     /// The `after` or the `before` of the next page.
     pub(crate) offset: Offset,
     is_backward: bool,
+    /// Set if a backward page with a gap has been shortened. The gap may then lie before it.
+    has_unplaced_gap: bool,
 }
 
 impl HistoryEntries {
@@ -157,6 +159,7 @@ impl HistoryEntries {
         }
         self.more = true;
         if self.is_backward {
+            self.has_unplaced_gap = !self.complete;
             self.entries.drain(..count - kept);
             self.offset = self.entries[0].0;
         } else {
@@ -245,6 +248,7 @@ impl Io {
             more: located.more || cut_at.is_some(),
             offset: offset_of(cut_at.unwrap_or(located.through)),
             is_backward,
+            has_unplaced_gap: is_backward && cut_at.is_some() && !located.complete,
         };
         if let Some(before) = query.before
             && let end = boundary::page_end(before)
@@ -259,7 +263,32 @@ impl Io {
             bytes += entry_bytes(event);
             bytes <= limits::PAGE_BYTES_MAX
         });
+        self.place_gap(room, query, &mut page).await?;
         Ok(page)
+    }
+
+    /// Leaves a gap that lies before a shortened backward page to a later page. A reader takes a
+    /// gap on any page but the last for a hole between events.
+    async fn place_gap(
+        &self,
+        room: &str,
+        query: HistoryQuery,
+        page: &mut HistoryEntries,
+    ) -> Result<(), OperationError> {
+        // A discarded offset is a gap at the page's other end.
+        let is_in_log = |at: Offset| {
+            self.group()
+                .with_state(|state| state.has_offset(at.epoch, at.index))
+        };
+        if std::mem::take(&mut page.has_unplaced_gap) && query.offset().is_some_and(is_in_log) {
+            let later = HistoryQuery {
+                from: HistoryFrom::After(page.offset),
+                before: None,
+                limit: 1,
+            };
+            page.complete = later.locate(self, room).await?.complete;
+        }
+        Ok(())
     }
 }
 
@@ -289,6 +318,8 @@ impl Socket {
         }
         let mut page = self.io().read_history(room, query).await?;
         self.hide_excluded(&mut page).await?;
+        self.cut_page(room, &mut page);
+        self.io().place_gap(room, query, &mut page).await?;
         Ok(page)
     }
 

@@ -15,15 +15,14 @@ use crate::socketio::socket::Socket;
 const ATTEMPTS_MAX: u32 = 2;
 
 impl Socket {
-    /// Omits the undeliverable events of a room's page, and shortens it to one packet. If a trial
-    /// is returned, the caller must finish it after it has sent the page.
+    /// Omits the undeliverable events of a room's page. If a trial is returned, the caller must
+    /// finish it after it has sent the page.
     pub(crate) fn fit_page(&self, room: &str, page: &mut HistoryEntries) -> Option<Trial> {
         let treat = |event: &Event, attempts_max| {
             // The sender matters only in a packet with attachments.
             let shows_sender = !event.attachments.is_empty() && self.shows_sender(room, event);
             (self.local).treatment(event, Place::History, shows_sender, attempts_max)
         };
-        self.cut_page(room, page);
         page.entries.retain(|(offset, event)| {
             let is_skipped = treat(event, 0) == Treatment::Skip;
             if is_skipped {
@@ -47,7 +46,7 @@ impl Socket {
     ///
     /// Some events cannot share a packet with the attachments of others: a text event that imitates
     /// a placeholder, and an event that the JavaScript parser would then find too deep.
-    fn cut_page(&self, room: &str, page: &mut HistoryEntries) {
+    pub(super) fn cut_page(&self, room: &str, page: &mut HistoryEntries) {
         if page.entries.iter().all(|(_, it)| it.attachments.is_empty()) {
             return;
         }
