@@ -445,6 +445,12 @@ impl RaftGroup {
         self.raft.voter_ids().eq([*self.raft.node_id()])
     }
 
+    /// The last index that the leader has reported as committed. This node may lack that entry.
+    pub(crate) fn cluster_committed(&self) -> u64 {
+        let committed = self.raft.metrics().borrow_watched().cluster_committed;
+        committed.map_or(0, |id| id.index)
+    }
+
     /// The newest membership in the log.
     pub(super) fn stored_membership(&self) -> Arc<StoredMembership> {
         let metrics = self.raft.metrics();

@@ -4,7 +4,8 @@
 //! A gateway leaves a replica that is cut off. Such a replica does not know that its data is stale,
 //! but the leader's responses to lease renewals reveal it. If those responses have not confirmed
 //! the gateway's position for 1.5 seconds, the gateway continues from its last entry at another
-//! replica. This happens before the gateway would lose its lease.
+//! replica. This happens before the gateway would lose its lease. A replica with a slow disk is
+//! left in the same way.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +35,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// have restored the cluster's disks, so the same indexes may now hold other entries. The gateway's
 /// clients must then resume, even if a long lease has not expired yet.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
+const STALE: &str = "the replica lags or may be partitioned";
 
 const _: () = assert!(SILENT_MAX.as_millis() > 2 * REPORT_EVERY.as_millis());
 
@@ -50,6 +52,8 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
     };
     // The working replica that the gateway has just left, and the one that it now returns to.
     let (mut left, mut back): (Option<NodeId>, Option<NodeId>) = (None, None);
+    // Set after leaving a stale replica, until another one accepts or all have been tried.
+    let mut avoids_lag = false;
     loop {
         let leader = pull.followed.status().leader;
         let nodes = pull.followed.replicas(&pull.peers);
@@ -57,6 +61,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
             .take()
             .or_else(|| sources.next(nodes.into_keys(), leader));
         let fallback = left.take().filter(|left| Some(*left) != next);
+        let has_fallback = std::mem::take(&mut avoids_lag) || fallback.is_some();
         let Some(node) = next else {
             match pull.gap {
                 Gap::Reported => pull.gap = Gap::Confirmed,
@@ -65,7 +70,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
             continue;
         };
         let began = Instant::now();
-        let ended = pull.follow(node, &sources, fallback.is_some()).await;
+        let ended = pull.follow(node, &sources, has_fallback).await;
         if began.elapsed() > RESET_AFTER {
             sources.reset();
             pull.was_sent_back = false;
@@ -85,8 +90,10 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
                     sources.reset();
                 }
                 sources.failed(node);
-                back = fallback.filter(|_| status.code() == Code::ResourceExhausted);
+                let lags = has_fallback && status.code() == Code::ResourceExhausted;
+                back = fallback.filter(|_| lags);
                 pull.was_sent_back |= back.is_some();
+                avoids_lag = status.message() == STALE || lags && back.is_none();
             }
         }
     }
@@ -144,7 +151,7 @@ impl Pull {
                 }
                 () = followed.suspect_source.notified() => {
                     if began.elapsed() > PATIENCE && followed.has_caught_up() {
-                        return Err(Status::aborted("the replica may be partitioned"));
+                        return Err(Status::aborted(STALE));
                     }
                     continue;
                 }
@@ -256,6 +263,16 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_gateway_does_not_leave_the_leader_for_a_replica_whose_disk_lags() {
+        passes_over_a_slow_replica(true).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_gateway_does_not_leave_a_stale_replica_for_one_whose_disk_lags() {
+        passes_over_a_slow_replica(false).await;
+    }
+
+    /// The gateway starts at the leader, or else at a follower that it then suspects.
+    async fn passes_over_a_slow_replica(starts_at_leader: bool) {
         let mut cluster = Cluster::with_long_timeouts(3).await;
         let (gateway, _) = gateway(&cluster).await;
         let Role::Gateway(role) = &*gateway.role else {
@@ -264,11 +281,12 @@ mod tests {
         let peers = Arc::clone(&role.peers);
         // The nodes get their roles in the order in which this gateway tries them.
         let mut sources = Sources::new(peers.node_id(), 0);
-        let [leader, slow, healthy] = [(); 3].map(|()| {
+        let [first, slow, healthy] = [(); 3].map(|()| {
             let node = sources.next(1..=3, None).unwrap();
             sources.failed(node);
             node
         });
+        let leader = if starts_at_leader { first } else { healthy };
         let slot = |node: NodeId| node as usize - 1;
         for group in 0..GROUPS {
             cluster.transfer_leader(group, slot(leader)).await;
@@ -291,6 +309,9 @@ mod tests {
         let pull = tokio::spawn(run(Arc::clone(&followed), Arc::clone(&peers)));
         until("the gateway follows the healthy replica", || {
             assert_ne!(followed.source_node(), Some(slow));
+            if !starts_at_leader && followed.source_node() == Some(first) {
+                followed.suspect_source();
+            }
             followed.source_node() == Some(healthy)
         })
         .await;

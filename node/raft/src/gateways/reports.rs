@@ -18,6 +18,15 @@ use crate::peers::Peers;
 pub(super) const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// How long this replica may take to catch up with a gateway that comes from a faster one.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// A replica lags if it needs longer to apply the entries that it knows to be committed.
+const APPLY_LAG_MAX: Duration = Duration::from_millis(500);
+
+/// The disk's queue alone can understate the lag, because the backlog stays in the leader's log.
+async fn lags(group: &RaftGroup) -> bool {
+    let (committed, mut applied) = (group.cluster_committed(), group.applied_watch.clone());
+    let caught_up = applied.wait_for(|applied| *applied >= committed);
+    group.wal.lags() || timeout(APPLY_LAG_MAX, caught_up).await.is_err()
+}
 
 /// The status reports of one group for one gateway.
 pub struct StatusReports {
@@ -44,7 +53,7 @@ impl StatusReports {
         has_fallback: bool,
     ) -> Result<Self, Status> {
         // Any other gateway is served: all disks may lag, or only this replica has its effects.
-        if has_fallback && group.wal.lags() {
+        if has_fallback && lags(group).await {
             return Err(Status::resource_exhausted("this replica's disk lags"));
         }
         let mut applied = group.applied_watch.clone();

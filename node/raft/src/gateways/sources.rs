@@ -1,8 +1,8 @@
 //! Chooses the replica that a gateway follows. Gateways prefer followers, so that they do not load
 //! the leader, and spread evenly over them.
 //!
-//! A replica whose disk lags by 500 ms rejects a gateway that comes from a working replica, and the
-//! gateway returns to that one.
+//! A replica that lags by 500 ms rejects a gateway that comes from a responding replica. The
+//! gateway returns to that one, or tries the remaining replicas first if it was stale.
 
 use roomcast_types::ids::{GroupId, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
