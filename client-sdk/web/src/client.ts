@@ -1,6 +1,5 @@
 import { IDLE } from "./connection.js";
 import { checkCount, guard, type Report, RoomcastError } from "./errors.js";
-import { type Feed, openFeed } from "./feed.js";
 import { Gate } from "./gate.js";
 import type { Parts } from "./parts.js";
 import { EMPTY_PRESENCE } from "./presence.js";
@@ -8,13 +7,11 @@ import { request, withTimeout } from "./request.js";
 import { roomStore } from "./room.js";
 import { CLOSED, ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
+import { openSubscription } from "./subscription.js";
 import type {
   AnyEvents, ClientOptions, ConnectionState, PresenceState, PublishOptions, RoomOptions, Rooms, RoomStore, Store, SubscribeOptions, Subscription,
 } from "./types.js";
-import { roomList, snapshot } from "./wire.js";
-
-/** An event's data is optional if its type allows `undefined`. */
-type Arguments<Payload, Rest extends unknown[] = []> = undefined extends Payload ? [data?: Payload, ...Rest] : [data: Payload, ...Rest];
+import { type Arguments, roomList, snapshot } from "./wire.js";
 
 const eventArguments = (name: string, data: unknown) => (data === undefined ? [name] : [name, data]);
 
@@ -48,29 +45,10 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
    * Subscriptions can overlap, and each receives all of its events.
    */
   subscribe(rooms: Rooms, options: SubscribeOptions<Events, Data>): Subscription<Events, Data> {
-    const { onEvent, onGap, onError, last = 0 } = options;
+    const { onEvent, onGap, last = 0 } = options;
     if (typeof onEvent !== "function" || typeof onGap !== "function") throw new RoomcastError("invalid", "subscribe needs onEvent and onGap");
     checkCount("last", last, 0);
-    const names = roomList(rooms);
-    const scope = new Scope();
-    let parts: Parts | undefined;
-    scope.onEnd((error) => {
-      if (error === CLOSED) return;
-      // The callback may use the subscription, which this function may not have returned yet.
-      if (onError) queueMicrotask(() => void guard("onError", () => onError(error), this.#report));
-      else if (!parts?.connection.scope.reason) this.#report(error);
-    });
-    const opened = scope.wait<Feed>((resolve) => this.#gate.enter(scope, (current) => {
-      parts = current;
-      const feed = openFeed(parts.memberships, names, options as SubscribeOptions);
-      resolve(feed);
-      scope.onEnd(feed.scope.end);
-      feed.scope.onEnd(scope.end);
-    }));
-    const ready = opened.then((feed) => feed.ready);
-    ready.catch(ignore);
-    const loadOlder = async (count?: number) => (await opened).loadOlder(count);
-    return { ready, loadOlder, unsubscribe: () => scope.end() } as Subscription<Events, Data>;
+    return openSubscription(this.#gate, rooms, options as SubscribeOptions, this.#report) as Subscription<Events, Data>;
   }
 
   /** Returns the rooms' events as a list. The client is in the rooms while the store has a listener. */
@@ -91,8 +69,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /**
    * Publishes an event once, also across reconnects, and resolves after it is durable. The events for one room keep their
-   * order. After `unknown_outcome`, `internal` or an abort, the event may exist. After any other error, it does not. Data
-   * with binary values is not copied, so leave it unchanged until the call ends.
+   * order. After `unknown_outcome`, `internal` or an abort, the event may exist. After any other error, it does not.
    */
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,
@@ -109,7 +86,10 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     }
   }
 
-  /** Sends a volatile event to the rooms' other sockets. It is neither stored nor retried, and is dropped without a connection. */
+  /**
+   * Sends a volatile event to the rooms' other sockets. It is neither stored nor retried, and is dropped without a connection.
+   * Beyond 30 signals per second, a newer signal replaces a waiting one with the same name and rooms.
+   */
   signal<Name extends keyof Events & string>(rooms: Rooms, name: Name, ...[data]: Arguments<Events[Name]>): void {
     this.#gate.signal((parts) => parts.signal(roomList(rooms), eventArguments(name, data)));
   }

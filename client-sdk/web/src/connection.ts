@@ -9,6 +9,8 @@ import { type Entry, type Session, snapshot, toEvent } from "./wire.js";
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
 const SILENCE_MS = 10_000;
+/** After this many failed attempts without any session, the address is probably wrong. */
+const ATTEMPTS_REPORTED = 3;
 /** The node's limit. Further rooms need a `join`. */
 const CONNECT_ROOMS_MAX = 1000;
 /** A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB. */
@@ -45,6 +47,10 @@ export class Connection {
   token?: Token;
   /** The most events that a request for history asks for. It is lowered while such requests lose their link. */
   pageEvents = Infinity;
+  /** The server's time at the start of the latest link. */
+  linkedAt = 0;
+  /** It is set if the option `debug` is. It must not get tokens or the data of events. */
+  readonly log?: (message: string) => void;
   /** The user that the latest credentials name. The client cannot see the user of a cookie. */
   #claim?: unknown;
   #isRechecking = false;
@@ -53,12 +59,17 @@ export class Connection {
   #shownId?: string;
   #clockSkew = 0;
   #silenceMs = SILENCE_MS;
+  #prefersPolling = false;
   #renewal?: Scope;
+  /** The latest request for a token with other claims. */
+  #claimsCheck?: Promise<void>;
   /** Whether the server has closed the latest link because of a revocation. */
   #isRevoked = false;
   readonly #setState: (state: ConnectionState) => void;
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, setState: (state: ConnectionState) => void) {
+    const { debug } = options;
+    if (debug) this.log = (message) => void guard("debug", () => (debug === true ? console.debug : debug)(`roomcast: ${message}`), report);
     this.#setState = (state) => {
       this.#shownId = state.id;
       if (!this.scope.reason) setState(state);
@@ -123,6 +134,33 @@ export class Connection {
     }
   }
 
+  /**
+   * Renews the token if `getToken` now returns other claims. Returns whether the claims differ from those of a token that the
+   * server has found insufficient. Simultaneous calls share one renewal.
+   */
+  async adoptNewClaims(scope: Scope, rejected: Token | undefined): Promise<boolean> {
+    const check = async () => {
+      const token = await tryToken(this.options, this.scope, this.report, { bypassCache: true });
+      if (!token || token.room_grant || haveSameClaims(token, this.token)) return;
+      await request(this, this.scope, "token", [this.#adopt(this.scope, token)]);
+    };
+    if (!rejected) return false;
+    const checked = (this.#claimsCheck ??= check().catch(ignore).finally(() => (this.#claimsCheck = undefined)));
+    await scope.wait((resolve) => checked.then(resolve));
+    return !haveSameClaims(this.token, rejected);
+  }
+
+  /** Repeats a forbidden request once, if the user's claims have changed. */
+  async withNewClaims<Reply>(scope: Scope, send: () => Promise<Reply>): Promise<Reply> {
+    const { token } = this;
+    try {
+      return await send();
+    } catch (error) {
+      if (hasCode(error, "forbidden") && (await this.adoptNewClaims(scope, token))) return send();
+      throw error;
+    }
+  }
+
   #claimOf(token: Token | undefined): unknown {
     return (token ? token.sub : this.options.auth?.identity) ?? undefined;
   }
@@ -144,14 +182,15 @@ export class Connection {
   async #run(): Promise<never> {
     const { reconnectionDelay = 500, reconnectionDelayMax } = this.options.socket ?? {};
     this.#showOffline();
-    for (let attempt = 0; ; attempt++) {
+    for (let attempt = 0, failures = 0; ; attempt++) {
       const start = Date.now();
-      const error = await retryStale(this.scope, () => this.#connect()).catch((cause: unknown) => cause);
+      const error = await retryStale(this.scope, this.report, (isRetry) => this.#connect(isRetry)).catch((cause: unknown) => cause);
       if (!hasCode(error, "unavailable")) throw error;
       if (error === RECHECK) {
         attempt--;
         continue;
       }
+      if (!this.session && ++failures === ATTEMPTS_REPORTED) this.#reportAddress(error as RoomcastError);
       if (Date.now() - start > STABLE_MS) attempt = 0;
       await this.scope.wait((resolve, scope) => {
         scope.after(backoff(attempt, reconnectionDelay, reconnectionDelayMax), resolve);
@@ -160,25 +199,37 @@ export class Connection {
     }
   }
 
+  #reportAddress(cause: RoomcastError): void {
+    // A query can have a secret.
+    const problem = `cannot connect to ${this.url.split("?")[0]}: ${cause.message}`;
+    const expected = "expected: the client port of a running node, which allows this page in cors_origins";
+    this.report(new RoomcastError("unavailable", `${problem}; ${expected}. The client keeps trying.`, cause));
+  }
+
   #showOffline(error?: RoomcastError): void {
     this.#setState({ status: this.session ? "reconnecting" : "connecting", error });
   }
 
   /** Rejects when the link ends. */
-  async #connect(): Promise<never> {
-    const token = await this.#login(this.scope);
+  async #connect(bypassCache: boolean): Promise<never> {
+    const token = await this.#login(this.scope, bypassCache);
     const pid = this.session?.pid;
     const auth = { recovery: true, ...this.options.auth, ...(token && { token }), ...(pid && { pid, offset: this.#offset }), meta: true };
     return this.scope.wait((_, scope) => {
       const sendAuth = (send: (auth: object) => void) => send(this.#withRooms(link, auth));
-      const link: Link = new Link(scope, this.url, this.options.socket, sendAuth, this.#silenceMs, (entry) => this.#receive(link, entry));
+      const options = { url: this.url, socket: this.options.socket, auth: sendAuth, silenceMs: this.#silenceMs, prefersPolling: this.#prefersPolling };
+      const link: Link = new Link(scope, options, (entry) => this.#receive(link, entry));
+      this.log?.(`connecting to ${this.url.split("?")[0]} with ${link.isPolling ? "long-polling" : "WebSocket"}`);
       scope.onEnd((error) => {
+        this.log?.(`connection ended: ${error.code} (${error.message})`);
+        // A proxy can stall either transport without an error. A working transport is kept, and long-polling tries to upgrade.
+        if (error.code === "unavailable") this.#prefersPolling = this.link ? link.isPolling : !this.#prefersPolling;
         this.link = undefined;
         // Before version 0.4, a recovered session would replay the unreadable packet forever.
         if (error.message === "parse error" && this.session) this.session.pid = null;
         // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
         if (error.message === SILENT) this.#silenceMs *= 2;
-        if (error.code === "unavailable" && error !== RECHECK) this.#showOffline(error);
+        if (hasCode(error, "unavailable", "token_expired") && error !== RECHECK) this.#showOffline(error);
       });
     });
   }
@@ -196,12 +247,16 @@ export class Connection {
     }
   }
 
-  /** Fetches a login token. Positions and pending publishes belong to one user, so another user's token ends the client. */
-  async #login(scope: Scope): Promise<string | undefined> {
-    const token = await fetchToken(this.options, scope, (error) => {
+  async #login(scope: Scope, bypassCache: boolean): Promise<string | undefined> {
+    const failed = (error: RoomcastError) => {
       if (!this.link) this.#showOffline(error);
       this.report(error);
-    });
+    };
+    return this.#adopt(scope, await fetchToken(this.options, scope, failed, { bypassCache }));
+  }
+
+  /** Takes a login token. Positions and pending publishes belong to one user, so another user's token ends the client. */
+  #adopt(scope: Scope, token: Token | undefined): string | undefined {
     if (this.token && !token) this.scope.end(new RoomcastError(this.#isRevoked ? "token_revoked" : "token_missing", "getToken has returned no token"));
     if ((this.token ?? this.session) && token?.sub !== this.token?.sub) {
       this.scope.end(new RoomcastError("user_changed", "the user has changed"));
@@ -217,7 +272,7 @@ export class Connection {
     this.#renewal?.end();
     const scope = (this.#renewal = new Scope(link.scope));
     // After a failure, the old token stays in effect until the server closes the connection.
-    retryStale(scope, async () => request(this, scope, "token", [await this.#login(scope)])).catch((error: RoomcastError) => {
+    retryStale(scope, this.report, async () => request(this, scope, "token", [await this.#login(scope, true)])).catch((error: RoomcastError) => {
       if (!scope.reason) this.report(error);
     });
   }
@@ -227,6 +282,7 @@ export class Connection {
     if (!at || (!this.link && event !== "roomcast:session")) {
       return link.scope.end(new RoomcastError("unavailable", "the server must run Roomcast 0.3 or later"));
     }
+    this.log?.(`received ${JSON.stringify(event)} at ${entry.offset} for [${rooms.join()}]`);
     this.#offset = entry.resume ?? entry.offset;
     if (!this.link) return this.#begin(link, args[0] as Session, at);
 
@@ -256,6 +312,8 @@ export class Connection {
     this.link = link;
     this.session = session;
     this.#isRevoked = false;
+    this.log?.(`session ${session.id} ${session.recovered ? "recovered" : `started (${session.reason})`}`);
+    this.linkedAt = at;
     this.#clockSkew = at - Date.now();
     for (const observer of [...this.observers]) observer.connected?.(session);
     this.wake();

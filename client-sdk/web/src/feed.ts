@@ -1,11 +1,12 @@
 import { callbackFailed, checkCount, guard, type RoomcastError } from "./errors.js";
 import { readBackward, readForward } from "./history.js";
 import { Membership, type Memberships } from "./membership.js";
-import { openPosition } from "./position.js";
+import { openPositions } from "./position.js";
+import type { Progress } from "./progress.js";
 import { withTimeout } from "./request.js";
 import { backoff, ignore, Scope } from "./scope.js";
 import type { Page, SubscribeOptions } from "./types.js";
-import { compare, type Entry, isOffset, isSameEpoch } from "./wire.js";
+import { type Entry, isAfter, isOffset, isSameEpoch } from "./wire.js";
 
 /** Further events are read from the history after the handler has caught up. */
 const QUEUE_EVENTS_MAX = 1024;
@@ -19,10 +20,10 @@ interface Backlog {
 export interface Feed {
   readonly scope: Scope;
   readonly ready: Promise<void>;
-  readonly loadOlder: (count?: number) => Promise<Page>;
-  /** `loadOlder` returns the events before this offset. */
-  oldest?: string;
+  readonly loadOlder: (count?: number) => Promise<Page & { holes: string[] }>;
   hasOlder: boolean;
+  /** Whether the events come from the history. */
+  isReading: boolean;
 }
 
 /**
@@ -31,21 +32,20 @@ export interface Feed {
  * The acknowledgement of a join divides them: later events arrive live, and earlier ones come from `history`.
  * The replay of `join` cannot serve here, because it omits the events that the session has received for another subscription.
  */
-export function openFeed(memberships: Memberships, rooms: string[], options: SubscribeOptions): Feed {
+export function openFeed(memberships: Memberships, rooms: string[], options: SubscribeOptions, progress: Progress): Feed {
   const { connection } = memberships;
   const scope = new Scope(connection.scope);
   const queue: (Entry | Backlog)[] = [];
-  /** The rooms of a gap that the application has not handled yet. */
-  const gaps = new Set<string>();
-  /** All events up to this offset are handled. */
-  let handled: string | undefined;
-  let save: ((offset: string) => void) | undefined;
+  const { gaps } = progress;
+  /** The handlers of the subscription's previous feed. */
+  let previous = progress.delivery;
+  let isPersisted = false;
   let isDraining = false;
-  let isReading = false;
   let setReady = ignore;
 
+  progress.select(rooms);
   scope.onEnd(() => (queue.length = 0));
-  const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true };
+  const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true, isReading: false };
   let paging: Promise<unknown> = feed.ready.catch(ignore);
   const membership: Membership = new Membership(connection, scope, rooms, {
     joining: pause,
@@ -57,22 +57,22 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   memberships.add(membership);
   return feed;
 
-  function loadOlder(count = 50): Promise<Page> {
-    const previous = paging;
+  function loadOlder(count = 50): ReturnType<Feed["loadOlder"]> {
+    const earlier = paging;
     const page = withTimeout(connection.options, scope, async (call) => {
       checkCount("count", count, 1);
-      await call.wait<unknown>((resolve) => previous.then(resolve));
-      const { events, more, complete, offset } = await readBackward(membership, call, feed.oldest ?? "", count);
-      feed.oldest = offset;
+      await call.wait<unknown>((resolve) => earlier.then(resolve));
+      const { events, more, complete, holes, offset } = await readBackward(membership, call, rooms, progress.oldest ?? "", count);
+      progress.oldest = offset;
       feed.hasOlder = more;
-      return { events: events.flatMap((entry) => connection.accept(entry, rooms) ?? []), more, complete };
+      return { events: events.flatMap((entry) => connection.accept(entry, rooms) ?? []), more, complete, holes };
     });
-    paging = page.catch(() => previous);
+    paging = page.catch(() => earlier);
     return page;
   }
 
   function firstBacklog(): number {
-    return isReading ? 0 : queue.findIndex((item) => "through" in item);
+    return feed.isReading ? 0 : queue.findIndex((item) => "through" in item);
   }
 
   /** Prepares for a join. Its backlog replaces all earlier ones, and the events after them. */
@@ -82,9 +82,10 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
     // The events of the other rooms may have moved the position past those of a lost room.
     if (rooms.length > 1) for (const room of lost) gaps.add(room);
     const { persist } = options;
-    if (!persist || save) return;
+    if (!persist || isPersisted) return;
+    isPersisted = true;
     try {
-      [handled, save] = openPosition(connection, persist, rooms);
+      progress.persist(openPositions(connection, persist, rooms));
     } catch (error) {
       scope.end(error as RoomcastError);
     }
@@ -98,15 +99,21 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   }
 
   function enqueue(item: Entry | Backlog): void {
-    // A new subscription without `last` needs no history, and may lack the permission for it.
-    if ("through" in item && handled === undefined && !options.last) return caughtUp(item.through);
+    // Without `last`, a new room needs no history, and the client may lack the permission for it.
+    if ("through" in item && !options.last) {
+      const added = rooms.filter((room) => progress.of(room) === undefined && !gaps.has(room));
+      if (added.length === rooms.length) return caughtUp(item.through);
+      progress.advance(added, item.through);
+    }
     queue.push(item);
-    if (!isDraining) drain().catch(scope.end);
+    if (!isDraining) progress.delivery = drain().catch(scope.end);
   }
 
   /** Does not yield while the handler is synchronous, so that a burst of events cannot fill the queue. */
   async function drain(): Promise<void> {
     isDraining = true;
+    if (previous) await previous;
+    previous = undefined;
     for (let item; (item = queue.shift()); ) {
       const pending = "through" in item ? catchUp(item.through) : handle(item);
       if (pending) await pending;
@@ -123,14 +130,13 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   }
 
   function handle(entry: Entry): Promise<void> | void {
-    const finish = () => advance(entry.offset);
+    const finish = () => advance(entry.offset, entry.rooms);
     return deliver("onEvent", entry)?.then(finish) ?? finish();
   }
 
-  function advance(offset: string): void {
-    feed.oldest ??= offset;
-    handled = offset;
-    save?.(offset);
+  function advance(offset: string, changed?: string[]): void {
+    if (!progress.oldest || isAfter(progress.oldest, offset)) progress.oldest = offset;
+    progress.advance(rooms, offset, changed);
   }
 
   function caughtUp(through: string): void {
@@ -140,7 +146,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   async function catchUp(through: string): Promise<void> {
     const { term } = membership;
-    isReading = true;
+    feed.isReading = true;
     try {
       for await (const [entries, incomplete] of read(term, through)) {
         term.check();
@@ -157,22 +163,30 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
     } catch (error) {
       if (!term.reason) throw error;
     } finally {
-      isReading = false;
+      feed.isReading = false;
     }
   }
 
   async function* read(term: Scope, through: string): AsyncGenerator<[Entry[], string[]], void> {
-    const after = handled;
-    if (after !== undefined) {
-      const isSameLog = isSameEpoch(after, through);
-      const isDamaged = !isOffset(after) || (isSameLog && compare(after, through) > 0);
+    const starts = new Map<string, string>();
+    for (const room of rooms) {
+      const after = progress.of(room);
+      if (after === undefined) continue;
+      const isDamaged = !isOffset(after) || isAfter(after, through);
       // A new cluster cannot know what the client has missed in the previous one.
-      if (isDamaged || !isSameLog) for (const room of rooms) gaps.add(room);
-      if (!isDamaged) return yield* readForward(membership, term, after, through);
+      if (isDamaged || !isSameEpoch(after, through)) gaps.add(room);
+      if (isDamaged) progress.forget(room);
+      else starts.set(room, after);
     }
-    const { events, more, holes } = await readBackward(membership, term, through, options.last ?? 0);
-    feed.hasOlder = more;
-    yield [events, holes];
+    const added = rooms.filter((room) => !starts.has(room));
+    let loaded: Entry[] = [];
+    if (added.length) {
+      const { events, more, holes } = await readBackward(membership, term, added, through, options.last ?? 0);
+      feed.hasOlder = more;
+      loaded = events;
+      for (const room of holes) gaps.add(room);
+    }
+    yield* readForward(membership, term, starts, through, loaded);
   }
 
   /** The position must not pass a gap until the application has handled it. */
@@ -181,6 +195,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
       scope.check();
       const affected = [...gaps].sort();
       gaps.clear();
+      connection.log?.(`gap in ${affected.join()}`);
       try {
         await options.onGap({ rooms: [...affected] });
       } catch (cause) {

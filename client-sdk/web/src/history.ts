@@ -3,7 +3,7 @@
 import { hasCode } from "./errors.js";
 import type { Membership } from "./membership.js";
 import type { Scope } from "./scope.js";
-import { compare, type Entry } from "./wire.js";
+import { compare, type Entry, isAfter } from "./wire.js";
 
 const PAGE_EVENTS_MAX = 500;
 /** Three lost links reduce the largest page to one event. */
@@ -35,10 +35,24 @@ const growPages = ({ connection }: Membership) => (connection.pageEvents *= 2);
 const merge = (entries: Entry[]): Entry[] =>
   [...new Map(entries.map((entry) => [entry.offset, entry])).values()].sort((a, b) => compare(a.offset, b.offset));
 
-/** Yields the events after one offset and up to another in batches, each with the rooms that may lack events. */
-export async function* readForward(membership: Membership, scope: Scope, after: string, through: string): AsyncGenerator<[Entry[], string[]], void> {
-  const readers = membership.rooms.map((room) => ({ room, offset: after, events: [] as Entry[] }));
-  for (let reached = after; reached !== through; ) {
+/**
+ * Yields the events after each room's start and up to one offset in batches, each with the rooms that may lack events.
+ * `loaded` has further events, which are merged in.
+ */
+export async function* readForward(
+  membership: Membership,
+  scope: Scope,
+  starts: Map<string, string>,
+  through: string,
+  loaded: Entry[],
+): AsyncGenerator<[Entry[], string[]], void> {
+  const readers = [...starts].map(([room, offset]) => ({ room, offset, events: [] as Entry[] }));
+  // An event for several rooms may already have been handled for some of them.
+  const isUnread = (room: string, { offset }: Entry) => {
+    const start = starts.get(room);
+    return !start || !(start === offset || isAfter(start, offset));
+  };
+  for (let reached: string | undefined; reached !== through; ) {
     const incomplete: string[] = [];
     const read = async (reader: (typeof readers)[number]) => {
       const page = await readPage(membership, scope, reader.room, { after: reader.offset }).catch((error: unknown) => {
@@ -50,32 +64,45 @@ export async function* readForward(membership: Membership, scope: Scope, after: 
       reader.events = page.events;
       reader.offset = page.offset;
     };
-    await Promise.all(readers.filter(({ offset }) => offset === reached).map(read));
+    await Promise.all(readers.filter(({ offset }) => (reached ? offset === reached : offset !== through)).map(read));
     reached = readers.reduce((min, { offset }) => (compare(offset, min) < 0 ? offset : min), through);
     const batch: Entry[] = [];
-    for (const { events } of readers) while (events[0] && compare(events[0].offset, reached) <= 0) batch.push(events.shift() as Entry);
-    yield [merge(batch), incomplete];
+    for (const events of [loaded, ...readers.map((reader) => reader.events)]) {
+      while (events[0] && compare(events[0].offset, reached) <= 0) batch.push(events.shift() as Entry);
+    }
+    yield [merge(batch).map((entry) => ({ ...entry, rooms: entry.rooms.filter((room) => isUnread(room, entry)) })), incomplete];
     growPages(membership);
   }
 }
 
 /** Returns the newest `count` events before an offset. `holes` has the rooms that lack an event between others. */
-export async function readBackward(membership: Membership, scope: Scope, before: string, count: number): Promise<HistoryPage & { holes: string[] }> {
-  const result = { events: [] as Entry[], complete: true, more: true, offset: before, holes: [] as string[] };
+export async function readBackward(
+  membership: Membership,
+  scope: Scope,
+  rooms: string[],
+  before: string,
+  count: number,
+): Promise<HistoryPage & { holes: string[] }> {
+  const result = { events: [] as Entry[], more: true, offset: before };
+  const incomplete = new Set<string>();
+  const holes = new Set<string>();
   while (result.more && result.events.length < count) {
     const limit = Math.min(count - result.events.length, PAGE_EVENTS_MAX);
-    const pages = await Promise.all(membership.rooms.map((room) => readPage(membership, scope, room, { before: result.offset }, limit)));
+    const pages = await Promise.all(rooms.map(async (room) => ({ ...(await readPage(membership, scope, room, { before: result.offset }, limit)), room })));
     // Before this offset, a room has events that no page contains.
     const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
     const known = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
     const taken = known.slice(-limit);
     const isCut = known.length > limit;
     result.events.unshift(...taken);
-    result.complete &&= pages.every(({ complete }) => complete);
-    result.holes.push(...membership.rooms.filter((_, index) => pages[index]?.more && !pages[index].complete));
+    for (const { room, complete, more } of pages) if (!complete) (more ? holes : incomplete).add(room);
     result.more = isCut || !!floor;
     result.offset = (isCut ? undefined : floor) ?? taken[0]?.offset ?? result.offset;
   }
   growPages(membership);
-  return result;
+  // A room's last page does not say whether its dropped events all precede the result.
+  const after = result.events[0]?.offset;
+  const findHole = async (room: string) => (await readPage(membership, scope, room, { after }, 1)).complete || holes.add(room);
+  if (after) await Promise.all([...incomplete].map(findHole));
+  return { ...result, complete: !incomplete.size && !holes.size, holes: [...holes].sort() };
 }

@@ -5,10 +5,27 @@ import type { ClientOptions } from "./types.js";
 import { type Entry, toEntry } from "./wire.js";
 
 export const SILENT = "the server does not respond";
+/** A WebSocket that has not opened in this time is probably held by a proxy. The next attempt uses long-polling. */
+const WEBSOCKET_OPEN_MS = 4000;
 /** An upper bound for the packet's type and acknowledgement ID. */
 const HEADER_BYTES = 16;
 /** The parser's own limits are 100, but another user can publish 4,096 arguments, and a history page adds to their depth. */
 const PARSER_LIMITS = { maxPayloadElements: 5000, maxBinaryDepth: 5000 };
+
+export interface LinkOptions {
+  url: string;
+  socket: ClientOptions["socket"];
+  auth: Socket["auth"];
+  /** The link ends if nothing arrives for this time, or up to twice as long, while the server owes a response. */
+  silenceMs: number;
+  /** Whether to try long-polling first, unless the application has chosen the transports. */
+  prefersPolling: boolean;
+}
+
+/** An error of long-polling has the status of the response. */
+function describe({ message, description }: Error & { description?: unknown }): string {
+  return typeof description === "number" && description > 0 ? `the server has responded with HTTP ${description}` : message;
+}
 
 /**
  * One attempt to connect, and the resulting connection. Its scope ends with `unavailable` if another attempt can help.
@@ -21,10 +38,10 @@ export class Link {
   #pending = 0;
   #isSilent = false;
 
-  /** The link ends if nothing arrives for `silenceMs`, or up to twice as long, while the server owes a response. */
-  constructor(readonly scope: Scope, url: string, options: ClientOptions["socket"], auth: Socket["auth"], silenceMs: number, receive: (entry: Entry) => void) {
+  constructor(readonly scope: Scope, { url, socket: options, auth, silenceMs, prefersPolling }: LinkOptions, receive: (entry: Entry) => void) {
+    const transports = prefersPolling ? ["polling", "websocket"] : ["websocket", "polling"];
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
-    const socket = (this.#socket = io(url, { transports: ["websocket", "polling"], tryAllTransports: true, ...options, ...own }));
+    const socket = (this.#socket = io(url, { transports, tryAllTransports: true, ...options, ...own }));
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
     const disconnect = () => {
       // The socket would send no DISCONNECT before the response to its CONNECT, and the session would stay in its rooms.
@@ -42,13 +59,16 @@ export class Link {
       if (!scope.reason) receive(toEntry(name, args));
     });
     socket.on("connect_error", (error: Error & { data?: { code?: string } }) => {
-      if (socket.active) lose(error.message);
+      if (socket.active) lose(describe(error));
       else scope.end(new RoomcastError(error.data?.code ?? "rejected", error.message, error));
     });
     socket.on("disconnect", (reason) => (reason === "io server disconnect" ? this.dismiss() : lose(reason)));
     // A page that closes should leave the member lists at once.
     scope.listen(globalThis, "pagehide", disconnect);
 
+    if (!options?.transports) {
+      scope.after(WEBSOCKET_OPEN_MS, () => socket.io.engine.readyState === "opening" && !this.isPolling && lose("the WebSocket did not open"));
+    }
     const watchdog = setInterval(() => {
       if (this.#isSilent) lose(SILENT);
       this.#isSilent = this.#pending > 0 || !hasSession;
@@ -61,6 +81,10 @@ export class Link {
     });
   }
 
+  get isPolling(): boolean {
+    return this.#socket.io.engine.transport.name === "polling";
+  }
+
   /** Ends the link because the server has disconnected this client. */
   dismiss(code = "server_disconnect"): void {
     this.scope.end(new RoomcastError(code, "the server has disconnected this client"));
@@ -69,7 +93,7 @@ export class Link {
   /** The server would close the connection for a larger request, and again for each retry. */
   checkSize(bytes: number): void {
     // Long-polling sends binary values and msgpack as base64.
-    const factor = this.#socket.io.engine.transport.name === "polling" ? 4 / 3 : 1;
+    const factor = this.isPolling ? 4 / 3 : 1;
     if (bytes * factor > this.#bytesMax) throw new RoomcastError("too_large", "the request is too large");
   }
 

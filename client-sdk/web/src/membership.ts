@@ -113,15 +113,23 @@ export class Membership {
   /** Joins one room. With a room token, it joins again after half of each token's time. */
   async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
     const { connection } = this;
+    const plainJoin = () => request(connection, term, "join", [room], { acknowledged: joined });
+    const rejected = connection.token;
+    const needsToken = this.#needsToken(room);
     try {
-      if (!this.#needsToken(room)) return await request(connection, term, "join", [room], { acknowledged: joined });
+      if (!needsToken) return await plainJoin();
     } catch (error) {
       if (!hasCode(error, "forbidden")) throw error;
     }
-    const join = async () => {
-      const token = await fetchToken(connection.options, term, connection.report, room);
-      // A callback that ignores `room` returns a login token.
-      if (!token?.room_grant) throw new RoomcastError("forbidden", `no permission: join ${JSON.stringify(room)}`);
+    /** Returns the token's deadline, or nothing if the room needs no room token. */
+    const join = async (bypassCache: boolean) => {
+      const token = await fetchToken(connection.options, term, connection.report, { room, bypassCache });
+      if (!token?.room_grant) {
+        // The policy may allow the room to a login token with newer claims.
+        const isAllowed = !needsToken && !this.#deadlines.has(room) && (await connection.adoptNewClaims(term, rejected));
+        if (isAllowed) return void (await plainJoin());
+        throw new RoomcastError("forbidden", `no permission: join ${JSON.stringify(room)}`);
+      }
       const deadline = token.exp * 1000 + LEEWAY_MS;
       const acknowledged = (reply: { offset: string }) => {
         const isRenewal = this.#deadlines.has(room);
@@ -132,7 +140,11 @@ export class Membership {
       await request(connection, term, "join", [room, { token: token.text }], { acknowledged });
       return deadline;
     };
-    for (;;) await term.sleep(Math.max(((await retryStale(term, join)) - connection.now()) / 2, RENEWAL_MS_MIN));
+    for (let isRenewal = false; ; isRenewal = true) {
+      const deadline = await retryStale(term, connection.report, (isRetry) => join(isRetry || isRenewal));
+      if (!deadline) return undefined;
+      await term.sleep(Math.max((deadline - connection.now()) / 2, RENEWAL_MS_MIN));
+    }
   }
 }
 

@@ -4,6 +4,7 @@ import { Memberships } from "./membership.js";
 import { rosters } from "./presence.js";
 import { publisher } from "./publisher.js";
 import { Scope } from "./scope.js";
+import { signaller } from "./signals.js";
 import { statusSetter } from "./status.js";
 import type { ClientOptions, ConnectionState } from "./types.js";
 
@@ -16,5 +17,6 @@ export function openParts(url: string, options: ClientOptions, report: Report, s
   // This scope ends when the user leaves. The connection's scope also ends at a failure.
   const scope = new Scope();
   scope.onEnd(connection.scope.end);
-  return { scope, connection, memberships, ...publisher(memberships), roster: rosters(memberships), setStatus: statusSetter(connection) };
+  const [publish, signal] = [publisher(memberships), signaller(memberships)];
+  return { scope, connection, memberships, publish, signal, roster: rosters(memberships), setStatus: statusSetter(connection) };
 }

@@ -1,18 +1,22 @@
 import type { Connection } from "./connection.js";
 import { RoomcastError } from "./errors.js";
 import type { PositionStorage } from "./types.js";
-import { compare, isSameEpoch } from "./wire.js";
+import { isAfter } from "./wire.js";
 
-/**
- * Opens the stored position of one user's subscription. It needs a connection that has fetched its token.
- * The position is missing at the first use, and empty if the storage cannot be read.
- */
-export function openPosition({ url, options, token, report }: Connection, name: string, rooms: string[]): [position: string | undefined, save: (offset: string) => void] {
+/** The stored positions of one user's subscription. */
+export interface Positions {
+  /** A room's position is missing at its first use, and empty if the storage cannot be read. */
+  load(room: string): string | undefined;
+  save(room: string, offset: string): void;
+}
+
+/** Needs a connection that has fetched its token. */
+export function openPositions({ url, options, token, report }: Connection, name: string, rooms: string[]): Positions {
   const user = options.user ?? token?.sub ?? options.auth?.identity;
   if (user == null) throw new RoomcastError("invalid", "persist needs a token with sub, or the option user");
-  const key = `roomcast:${JSON.stringify([url, user, name, rooms])}`;
-  /** The value that this subscription has last read or written. */
-  let known: string | undefined = "";
+  const keyOf = (names: string[]) => `roomcast:${JSON.stringify([url, user, name, names])}`;
+  /** The values that this subscription has last read or written. */
+  const known = new Map<string, string | undefined>();
   let isFailing = false;
 
   const use = (action: (storage: PositionStorage) => unknown) => {
@@ -24,11 +28,27 @@ export function openPosition({ url, options, token, report }: Connection, name: 
       isFailing = true;
     }
   };
-  const save = (offset: string) => use((storage) => {
-    const stored = storage.getItem(key);
-    const isAheadElsewhere = stored && stored !== known && isSameEpoch(stored, offset) && compare(stored, offset) > 0;
-    if (!isAheadElsewhere) storage.setItem(key, (known = offset));
+
+  // Version 0.3 stored one position for the whole list.
+  let shared: string | null | undefined;
+  if (rooms.length > 1) use((storage) => {
+    if (!(shared = storage.getItem(keyOf(rooms)))) return;
+    for (const room of rooms) storage.setItem(keyOf([room]), shared);
+    storage.setItem(keyOf(rooms), "");
   });
-  use((storage) => (known = storage.getItem(key) ?? undefined));
-  return [known, save];
+
+  return {
+    load(room) {
+      known.set(room, "");
+      use((storage) => known.set(room, storage.getItem(keyOf([room])) ?? undefined));
+      return shared || known.get(room);
+    },
+    save: (room, offset) => use((storage) => {
+      const stored = storage.getItem(keyOf([room]));
+      const isAheadElsewhere = stored && stored !== known.get(room) && isAfter(stored, offset);
+      if (isAheadElsewhere || stored === offset) return;
+      storage.setItem(keyOf([room]), offset);
+      known.set(room, offset);
+    }),
+  };
 }

@@ -7,7 +7,14 @@ import { IDLE } from "./connection.js";
 import { EMPTY_PRESENCE } from "./presence.js";
 import { EMPTY_ROOM } from "./room.js";
 import { ignore } from "./scope.js";
-import type { ConnectionState, PresenceState, RoomOptions, Rooms, RoomState, RoomStore, Store, SubscribeOptions } from "./types.js";
+import type { ConnectionState, PresenceState, RoomOptions, Rooms, RoomState, RoomStore, Store, SubscribeOptions, Subscription } from "./types.js";
+
+/** A subscription, with the key of its rooms and the latest options for them. */
+interface Latest<Events, Data> {
+  subscription?: Subscription<Events, Data>;
+  key: string;
+  options: SubscribeOptions<Events, Data>;
+}
 
 const subscribeToNothing = () => ignore;
 const loadNothing = () => Promise.resolve();
@@ -40,27 +47,36 @@ export function useConnection<Events, Data, Status>(client: Client<Events, Data,
   return useStore(client.state, IDLE);
 }
 
-/** Calls the handlers of the latest render while the component is mounted. Without a room, it does nothing. */
+/**
+ * Calls the handlers of the latest render while the component is mounted. Without a room, it does nothing.
+ * If the list of rooms changes, the rooms that remain miss no event.
+ */
 export function useSubscription<Events, Data, Status>(
   client: Client<Events, Data, Status>,
   rooms: Rooms | null | undefined,
   options: SubscribeOptions<Events, Data>,
 ): void {
   const { last, persist } = options;
-  // Each subscription has its own handlers, so that a late event of the previous room cannot reach those of the next one.
-  const latest = useMemo(() => ({ options }), [client, keyOf(rooms), last, persist]);
+  const key = keyOf(rooms);
+  const latest = useMemo<Latest<Events, Data>>(() => ({ options, key }), [client, !rooms?.length, last, persist]);
+  // A late event of the previous rooms must not reach the handlers of the next ones.
   useInsertionEffect(() => {
-    latest.options = options;
+    if (latest.key === key) latest.options = options;
   });
   useEffect(() => {
+    Object.assign(latest, { options, key });
+    if (rooms?.length) void latest.subscription?.setRooms(rooms);
+  }, [latest, key]);
+  useEffect(() => {
     if (!rooms?.length) return undefined;
-    return client.subscribe(rooms, {
+    const subscription = (latest.subscription = client.subscribe(rooms, {
       last,
       persist,
       onEvent: options.onEvent && ((event) => latest.options.onEvent(event)),
       onGap: options.onGap && ((gap) => latest.options.onGap(gap)),
       onSignal: (signal) => latest.options.onSignal?.(signal),
       onError: options.onError && ((error) => latest.options.onError?.(error)),
-    }).unsubscribe;
+    }));
+    return subscription.unsubscribe;
   }, [latest]);
 }

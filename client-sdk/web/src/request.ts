@@ -61,6 +61,7 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
         };
         link.send(name, args, receive, !isCustom);
       });
+      connection.log?.(`${/^(join|leave|history|presence)$/.test(name) && !isCustom ? `${name} ${String(args[0])}` : name}: ${error?.code ?? "ok"}`);
       if (!error) return reply as Reply;
       failure = toError(error);
       if (!hasCode(failure, "unknown_outcome", "timeout")) {

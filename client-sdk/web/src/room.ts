@@ -2,6 +2,7 @@ import { checkCount, hasCode, type Report, type RoomcastError } from "./errors.j
 import { openFeed } from "./feed.js";
 import type { Gate } from "./gate.js";
 import type { Memberships } from "./membership.js";
+import { Progress } from "./progress.js";
 import { ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
 import type { Gap, RoomEvent, RoomOptions, RoomState, RoomStore } from "./types.js";
@@ -19,7 +20,7 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
   checkCount("last", last, 0);
   checkCount("eventsMax", eventsMax, 1);
   const [store, set] = createStore<RoomState>(EMPTY_ROOM, report, start);
-  const update = (fields: Partial<RoomState>) => set({ ...store.get(), ...fields });
+  const update = (fields: Partial<RoomState>, isDeferred?: boolean) => set({ ...store.get(), ...fields }, isDeferred);
   let started: Promise<void> | undefined;
   let loadOlder: RoomStore["loadOlder"] | undefined;
   let isProvisional = false;
@@ -40,21 +41,22 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
   /** Fills the list from a new subscription. */
   function load(memberships: Memberships, parent: Scope): void {
     const scope = new Scope(parent);
+    const progress = new Progress();
     const signals = new Map<string, [RoomEvent, Scope]>();
     let events: RoomEvent[] = [];
     let capacity = eventsMax;
     let isReady = false;
     let isLoading = false;
 
-    const show = (fields?: Partial<RoomState>) => {
+    const show = (fields?: Partial<RoomState>, isDeferred?: boolean) => {
       if (!isReady || scope.reason) return;
       // A page that is on its way must still meet the oldest event.
       if (!isLoading && events.length > capacity) {
         events = events.slice(-capacity);
-        feed.oldest = events[0]?.id;
+        progress.oldest = events[0]?.id;
         feed.hasOlder = true;
       }
-      update({ events, ready: true, hasOlder: feed.hasOlder, loadingOlder: isLoading, ...fields });
+      update({ events, ready: true, hasOlder: feed.hasOlder, loadingOlder: isLoading, ...fields }, isDeferred);
     };
     const showSignals = () => update({ signals: [...signals.values()].map(([signal]) => signal) });
 
@@ -62,7 +64,8 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       if (isReady) events = [...events, event];
       else events.push(event);
       for (const [{ sender }, shown] of signals.values()) if (sender && sender.id === event.sender?.id) shown.end();
-      show();
+      // A page of the history, or the replay of a recovered session.
+      show({}, feed.isReading || event.at < memberships.connection.linkedAt);
     };
     const onSignal = (signal: RoomEvent) => {
       const shown = new Scope(scope);
@@ -75,14 +78,15 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       });
       showSignals();
     };
-    // A list with a hole would look complete, so it is replaced.
+    // A list with a hole would look complete, so it is replaced. A new list would have the same holes as a first one.
     const onGap = (gap: Gap) => {
+      if (!isReady && !events.length) return update({ gap });
       load(memberships, parent);
       update({ gap, ready: false, loadingOlder: false });
       scope.end();
     };
 
-    const feed = openFeed(memberships, rooms, { last, onEvent, onSignal, onGap });
+    const feed = openFeed(memberships, rooms, { last, onEvent, onSignal, onGap }, progress);
     scope.onEnd(feed.scope.end);
     feed.scope.onEnd((error) => {
       if (scope.reason) return;
@@ -100,16 +104,17 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       if (isLoading) return;
       isLoading = true;
       show({ error: undefined });
-      let error;
+      let result: Partial<RoomState> = {};
       try {
         const page = await feed.loadOlder(count);
         events = [...page.events, ...events];
         capacity = Math.max(capacity + page.events.length, events.length);
+        if (page.holes.length) result = { gap: { rooms: page.holes } };
       } catch (cause) {
-        error = cause as RoomcastError;
+        result = { error: cause as RoomcastError };
       }
       isLoading = false;
-      show({ error });
+      show(result);
     };
   }
 

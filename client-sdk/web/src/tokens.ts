@@ -1,8 +1,9 @@
 import { callbackFailed, hasCode, type Report, RoomcastError } from "./errors.js";
 import { backoff, type Scope } from "./scope.js";
-import type { ClientOptions } from "./types.js";
+import type { ClientOptions, TokenRequest } from "./types.js";
 
 const CALLBACK_TIMEOUT_MS = 15_000;
+/** After this many retries, a revoked token is final, and an expired one is reported. */
 const STALE_RETRIES_MAX = 2;
 
 /** A JWT with its unverified claims. */
@@ -26,14 +27,16 @@ export function haveSameClaims(first: Token | undefined, second: Token | undefin
   return lasting(first) === lasting(second);
 }
 
+export type Wanted = Omit<TokenRequest, "signal">;
+
 /** Calls `getToken` once. Reports a failure, and then returns `null`. */
-export async function tryToken({ getToken }: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined | null> {
+export async function tryToken({ getToken }: ClientOptions, scope: Scope, report: Report, wanted?: Wanted): Promise<Token | undefined | null> {
   const controller = new AbortController();
   try {
     return await scope.wait(async (resolve, call) => {
       call.after(CALLBACK_TIMEOUT_MS, () => call.end(new RoomcastError("callback_failed", "getToken timed out")));
       try {
-        const text = (await getToken?.({ room, signal: controller.signal }))?.trim();
+        const text = (await getToken?.({ ...wanted, signal: controller.signal }))?.trim();
         resolve(text === undefined ? text : parse(text));
       } catch (cause) {
         call.end(callbackFailed("getToken", cause));
@@ -48,25 +51,27 @@ export async function tryToken({ getToken }: ClientOptions, scope: Scope, report
 }
 
 /** Calls `getToken` until it returns a token or nothing. */
-export async function fetchToken(options: ClientOptions, scope: Scope, report: Report, room?: string): Promise<Token | undefined> {
+export async function fetchToken(options: ClientOptions, scope: Scope, report: Report, wanted?: Wanted): Promise<Token | undefined> {
   for (let attempt = 0; ; attempt++) {
-    const token = await tryToken(options, scope, report, room);
+    const token = await tryToken(options, scope, report, wanted);
     if (token !== null) return token;
     await scope.sleep(backoff(attempt));
   }
 }
 
 /**
- * Repeats an action whose new token was rejected as stale. A token can expire in a frozen tab,
+ * Repeats an action whose new token was rejected as stale. A token can expire in a frozen tab or in a login library's cache,
  * and a revocation also covers the tokens that are issued later in the same second.
  */
-export async function retryStale<Value>(scope: Scope, action: () => Promise<Value>): Promise<Value> {
+export async function retryStale<Value>(scope: Scope, report: Report, action: (isRetry: boolean) => Promise<Value>): Promise<Value> {
   for (let attempt = 0; ; attempt++) {
     try {
-      return await action();
+      return await action(attempt > 0);
     } catch (error) {
-      if (attempt >= STALE_RETRIES_MAX || !hasCode(error, "token_expired", "token_revoked")) throw error;
-      await scope.sleep(1000);
+      const isExpired = hasCode(error, "token_expired");
+      if (!isExpired && (attempt >= STALE_RETRIES_MAX || !hasCode(error, "token_revoked"))) throw error;
+      if (attempt === STALE_RETRIES_MAX) report(error as RoomcastError);
+      await scope.sleep(Math.max(backoff(attempt), 1000));
     }
   }
 }

@@ -46,6 +46,8 @@ export interface Gap {
 export interface TokenRequest {
   /** The room that needs a room token. It is absent for the login token. */
   readonly room?: string;
+  /** Whether a cached token would not help: it has expired, is about to, or lacks a permission. */
+  readonly bypassCache?: boolean;
   /** It is aborted when the client no longer waits for the token. */
   readonly signal: AbortSignal;
 }
@@ -59,7 +61,7 @@ export interface PositionStorage {
 export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   /**
    * Returns a JWT, or `null` if the user gets none. The client calls it again if it fails. A call also fails if it takes 15
-   * seconds, or returns a value that is not a JWT. After three expired or revoked tokens in a row, the client gives up.
+   * seconds, or returns a value that is not a JWT. After three revoked tokens in a row, the client gives up.
    */
   getToken?: (request: TokenRequest) => string | null | undefined | PromiseLike<string | null | undefined>;
   /** Selects rooms that always get a room token. Other rooms get one only if the policy forbids the join. */
@@ -72,6 +74,8 @@ export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   onEvent?: (event: RoomEvent<Events, Data>) => unknown;
   /** Receives the errors that have no other receiver. The default is `console.error`. */
   onError?: (error: RoomcastError) => unknown;
+  /** Logs connections, requests and events, without tokens and data. `true` uses `console.debug`. */
+  debug?: boolean | ((message: string) => unknown);
   /**
    * Holds the positions of `persist`. The default is `localStorage`, with which a new page continues after the tab that is
    * furthest ahead. With `sessionStorage`, each tab has its own position.
@@ -113,7 +117,7 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   last?: number;
   /**
    * Stores the position under this name, so that a later page continues after the last handled event. There is one position for
-   * each URL, user, name and set of rooms.
+   * each URL, user, name and room.
    */
   persist?: string;
 }
@@ -135,6 +139,11 @@ export interface Subscription<Events = AnyEvents, Data = unknown> {
    * `ready`, so do not await it in a handler.
    */
   readonly loadOlder: (count?: number) => Promise<Page<Events, Data>>;
+  /**
+   * Changes the rooms, also after an error. The rooms that remain miss no event, and a new room starts like a new subscription.
+   * The result resolves like `ready`.
+   */
+  readonly setRooms: (rooms: Rooms) => Promise<void>;
   readonly unsubscribe: () => void;
 }
 
@@ -151,7 +160,7 @@ export interface PublishOptions {
 export interface Store<Value> {
   /** Returns the same immutable value until the next change. */
   readonly get: () => Value;
-  /** Calls the listener now and after each change. Returns a function that removes the listener. */
+  /** Calls the listener now and after each change or burst of changes. Returns a function that removes the listener. */
   readonly subscribe: (listener: (value: Value) => void) => () => void;
 }
 
@@ -163,7 +172,7 @@ export interface RoomOptions {
 }
 
 export interface RoomState<Events = AnyEvents, Data = unknown> {
-  /** Consecutive events, oldest first. After a gap, the list is loaded again. */
+  /** Oldest first. After a gap, the list is loaded again. The events are consecutive unless `gap` is set. */
   readonly events: readonly RoomEvent<Events, Data>[];
   /**
    * Each sender's newest signal of each name, for three seconds or until that sender's next stored event. The list has at most
@@ -175,7 +184,7 @@ export interface RoomState<Events = AnyEvents, Data = unknown> {
   /** Whether `loadOlder` may find more events. */
   readonly hasOlder: boolean;
   readonly loadingOlder: boolean;
-  /** The latest gap. Events before the list may never have been shown. */
+  /** The latest gap. Events before the list may never have been shown, or the server lacks some between the listed ones. */
   readonly gap?: Gap;
   /** Why the list has stopped, or why the latest `loadOlder` failed. */
   readonly error?: RoomcastError;

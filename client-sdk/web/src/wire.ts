@@ -6,6 +6,9 @@ import type { RoomEvent, Rooms, Sender } from "./types.js";
 /** The server closes the connection for a packet with more. */
 const BINARY_VALUES_MAX = 10;
 
+/** An event's data is optional if its type allows `undefined`. */
+export type Arguments<Payload, Rest extends unknown[] = []> = undefined extends Payload ? [data?: Payload, ...Rest] : [data: Payload, ...Rest];
+
 /** A history entry, or a live event with its metadata. */
 export interface Entry {
   event: string;
@@ -24,6 +27,7 @@ export interface Session {
   id: string;
   pid: string | null;
   recovered: boolean;
+  reason?: string;
   identity_hash?: string;
   rooms?: string[];
   /** The replay has the events of these rooms, and then the notice of the removal. */
@@ -61,24 +65,45 @@ export function compare(a: string, b: string): number {
   return difference(1) || difference(2);
 }
 
+/** Whether an offset is known to follow another one. */
+export const isAfter = (a: string, b: string): boolean => isSameEpoch(a, b) && compare(a, b) > 0;
+
 export function roomList(rooms: Rooms): string[] {
   const list = [...new Set([rooms].flat())].sort();
   if (list.length && list.every((room) => room && typeof room === "string")) return list;
   throw new RoomcastError("invalid", "rooms must be a name or a list of names");
 }
 
-/** Returns the size of a request, and a copy that later changes do not affect. A request with binary data is not copied. */
+type Binary = ArrayBuffer | Blob | Uint8Array;
+
+export function copyBinary(value: unknown): Binary | undefined {
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice();
+  if (value instanceof ArrayBuffer) return value.slice(0);
+  return value instanceof Blob ? value : undefined;
+}
+
+/** Returns a copy of a request that later changes do not affect, and its size. */
 export function snapshot(args: unknown[]): [args: unknown[], bytes: number] {
-  const binary: unknown[] = [];
+  /** The binary values, by the random texts that stand for them. */
+  const binary = new Map<unknown, Binary>();
   try {
     const json = JSON.stringify(args, function (this: Record<string, unknown>, key, value: unknown) {
       // `value` is the result of `toJSON`, which a Buffer has.
-      const raw = this[key];
-      return raw instanceof ArrayBuffer || raw instanceof Blob || ArrayBuffer.isView(raw) ? binary.push(raw) : value;
+      const copy = copyBinary(this[key]);
+      if (!copy) return value;
+      const placeholder = randomKey();
+      binary.set(placeholder, copy);
+      return placeholder;
     });
-    if (binary.length <= BINARY_VALUES_MAX) return [binary.length ? args : (JSON.parse(json) as unknown[]), new Blob([json, ...(binary as BlobPart[])]).size];
+    if (binary.size <= BINARY_VALUES_MAX) {
+      const restore = binary.size ? (_: string, value: unknown) => binary.get(value) ?? value : undefined;
+      return [JSON.parse(json, restore) as unknown[], new Blob([json, ...(binary.values() as Iterable<BlobPart>)]).size];
+    }
   } catch (cause) {
     throw new RoomcastError("invalid", "the data cannot be written as JSON", cause);
   }
   throw new RoomcastError("too_large", `a request can have at most ${BINARY_VALUES_MAX} binary values`);
 }
+
+/** `randomUUID` is missing on pages without TLS. */
+export const randomKey = (): string => Array.from(crypto.getRandomValues(new Uint32Array(4)), (number) => number.toString(36)).join("-");

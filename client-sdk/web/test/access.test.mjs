@@ -24,7 +24,6 @@ async function assertFailed(ada, subscription, code) {
 
 concurrently("a client", () => {
   for (const [code, options] of Object.entries({
-    token_expired: { getToken: () => cluster.token({ sub: "late" }, -100) },
     token_invalid: { claims: { aud: "other" } },
     token_missing: { namespace: "/staff", getToken: () => null },
     forbidden: { namespace: "/staff" },

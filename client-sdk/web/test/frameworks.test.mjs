@@ -132,6 +132,19 @@ serially("React", () => {
     assert.deepEqual([log, sent("join").length], [[[0, 0], [1, 1]], 2]);
   });
 
+  it("skips no event when the list of rooms changes", async (t) => {
+    const [{ client, connect }, kept, log] = [await user(t), unique(), []];
+    await connect();
+    const { render } = mount(t, null);
+    const others = range(0, 10).map(() => unique());
+    for (const [index, other] of others.entries()) {
+      render(h(Inbox, { client, room: [kept, other], onEvent: ({ data }) => log.push(data) }));
+      if (index) await fill(kept, [index]);
+      else await client.publish(kept, "n", 0);
+    }
+    await becomes(() => log, range(0, 10));
+  });
+
   it("renders on the server without a connection, and hydrates with a connected client", async (t) => {
     const [server, browser, room] = [await user(t), await user(t), unique()];
     const page = ({ client }) => h("main", null, h(Chat, { client, room }), h(Inbox, { client, room, onEvent() {} }));

@@ -63,6 +63,28 @@ serially("a gap", () => {
     assert.deepEqual([store.get().gap, store.get().ready, ada.sent("leave")], [{ rooms: [room] }, true, []]);
   });
 
+  it("is set in a store whose list lacks events between others, without a reload", async (t) => {
+    // In a namespace that is already full, the first events would be dropped too.
+    const { user, history } = await startFixture({ flags: ["--retention-count", "40"] });
+    const [reader, talkative, room] = [await user(t), await user(t), unique()];
+    // The node drops the events of the busiest publisher first.
+    for (const number of range(0, 80)) await (number < 3 ? reader : talkative).client.publish(room, "n", number);
+    const retained = await history(room);
+    const consecutive = retained.findLastIndex((number, index) => number !== retained[index - 1] + 1);
+    assert.ok(consecutive > 1, `${retained} has no hole`);
+    const open = (last) => watch(reader.client.room(room, { last }));
+    for (const last of [retained.length - 1, 100]) {
+      const before = reader.sent("history").length;
+      const state = (await open(last)).get();
+      assert.deepEqual([dataOf(state), state.gap], [retained.slice(-last), { rooms: [room] }]);
+      assert.ok(reader.sent("history").length <= before + 2);
+    }
+    const store = await open(retained.length - consecutive);
+    assert.equal(store.get().gap, undefined);
+    await store.loadOlder();
+    assert.deepEqual([dataOf(store.get()), store.get().gap], [retained, { rooms: [room] }]);
+  });
+
   it("follows a restore from a backup, for open and for stored subscriptions", async (t) => {
     const [ada, room, [node]] = [await user(t, { storage: memoryStorage() }), unique(), cluster.nodes];
     const run = (...args) => promisify(execFile)(cluster.binary, args, { cwd: cluster.dir });

@@ -146,19 +146,41 @@ concurrently("publish", () => {
 });
 
 concurrently("signals and calls", () => {
-  it("drops signals without a connection, and beyond 32 pending ones", async (t) => {
+  it("drops signals without a connection", async (t) => {
     const ada = await user(t);
     const signal = (value) => ada.client.signal("open:a", "n", value);
-    const sent = () => ada.sent("publish").map((args) => args[2]);
     signal("idle");
     await ada.connect();
-    ada.proxy.mute();
-    range(0, 100).forEach(signal);
-    await becomes(sent, range(0, 32));
     await ada.offline(() => signal("offline"));
     await ada.reaches("connected");
-    signal(32);
-    await becomes(sent, range(0, 33));
+    signal(1);
+    await becomes(() => ada.sent("publish").map(([, , value]) => value), [1]);
+  });
+
+  it("sends a burst of signals, and then the newest one of each name", async (t) => {
+    const ada = await user(t);
+    await ada.connect();
+    for (const value of range(0, 100)) for (const name of ["x", "y"]) ada.client.signal("open:a", name, value);
+    await becomes(() => ada.sent("publish").map(([, , value]) => value), [...range(0, 16), 99].flatMap((value) => [value, value]));
+  });
+
+  it("pauses signals for the time that a rejection names", async (t) => {
+    const ada = await user(t, { firstReply: { ok: false, error: { code: "rate_limited", message: "", retry_after_ms: 500 } } });
+    await ada.connect();
+    ada.client.signal("open:a", "n", 1);
+    await until(() => ada.wire.replies.length);
+    ada.client.signal("open:a", "n", 2);
+    const [first, second] = await until(() => ada.wire.requests[1] && ada.wire.requests);
+    assert.ok(second.at - first.at >= 500);
+  });
+
+  it("sends the binary data as it was at the call", async (t) => {
+    const [{ client }, room, shared] = [await user(t), unique(), new Uint8Array(4)];
+    const { log } = await follow(client, room);
+    const chunk = { view: shared.subarray(1, 3), buffer: shared.buffer };
+    await Promise.all(range(0, 3).map((part) => client.publish(room, "n", Object.assign(chunk, { part: shared.fill(part)[0] }))));
+    const expected = range(0, 3).map((part) => [part, [part, part], [part, part, part, part]]);
+    await becomes(() => log.map(({ part, view, buffer }) => [part, [...view], [...buffer]]), expected);
   });
 
   it("reports a forbidden signal", async (t) => {

@@ -17,5 +17,5 @@ it("a subscription continues after a position that 0.3.0 has stored", async (t) 
   storage.setItem(`roomcast:["${proxy.url}","ada","inbox",["open:a","open:b"]]`, offset);
   await fill("open:b", [2]);
   await fill("open:a", [3]);
-  assert.deepEqual((await follow(client, ["open:b", "open:a"], { persist: "inbox" })).log, [2, 3]);
+  for (const log of [[2, 3], []]) assert.deepEqual((await follow(client, ["open:b", "open:a"], { persist: "inbox" })).log, log);
 });

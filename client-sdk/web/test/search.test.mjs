@@ -9,6 +9,7 @@
 // search/page.mjs: one client, and the record of what it saw.
 // search/ledger.mjs: the publishes and the history of one program.
 // search/oracle.mjs: the rules for subscriptions and room stores.
+// search/counter.mjs: a subscription whose rooms change, and its rules.
 // search/eventually.mjs: the rules that may take time to become true.
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -19,7 +20,7 @@ import { startWorld } from "./search/world.mjs";
 const PROGRAMS_DEFAULT = 80;
 /** A search of the default size fails if one of these never happened. */
 const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts",
-  "sessions that start in rooms", "changes during a connect"];
+  "sessions that start in rooms", "changes during a connect", "changed lists of rooms"];
 
 function setting(name, fallback) {
   const text = process.env[name];

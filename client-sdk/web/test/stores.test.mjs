@@ -9,6 +9,16 @@ concurrently("a room store", () => {
   /** An unstored event that the node does not drop. */
   const signal = (room, name, data) => cluster.publish(room, name, data, { class: "transient", key: undefined });
 
+  for (const [source, options] of [["the history", NO_RECOVERY], ["a recovered session", {}]]) {
+    it(`notifies its listener of many events at once, if they come from ${source}`, async (t) => {
+      const [ada, room] = [await user(t, options), unique()];
+      const store = await watch(ada.client.room(room));
+      await ada.offline(() => fill(room, range(0, 1000)));
+      await until(() => store.states.at(-1).events.length === 1000);
+      assert.ok(store.states.length < 200, `${store.states.length} calls`);
+    });
+  }
+
   it("drops its oldest events, and loadOlder returns exactly those", async (t) => {
     const [{ client }, room] = [await user(t), unique()];
     const store = await watch(client.room(room, { last: 2, eventsMax: 3 }));

@@ -9,7 +9,7 @@ const QUEUE_EVENTS_MAX = 1024;
 export const needsToken = (room) => room.startsWith("token:");
 export const hasHistory = (room) => !room.startsWith("live:");
 
-const canLoseEvents = ({ program }, room) => program.isBrief || !hasHistory(room);
+export const canLoseEvents = ({ program }, room) => program.isBrief || !hasHistory(room);
 const numbers = (events) => events.map(({ number }) => number).join();
 const startTime = ({ ready, deliveries }) => Math.min(ready, deliveries[0]?.time ?? Infinity);
 

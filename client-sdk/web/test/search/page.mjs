@@ -4,6 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { io, NodeWebSocket, NodeXHR } from "socket.io-client";
 import * as modules from "../../dist/index.js";
 import "../../dist/roomcast.min.js";
+import { Counter } from "./counter.mjs";
 import { shared } from "./ledger.mjs";
 import { needsToken } from "./oracle.mjs";
 import { PERMISSIONS } from "./world.mjs";
@@ -32,6 +33,7 @@ const observedTransport = (page, name) => class extends (name === "polling" ? No
 export class Page {
   /** The open subscriptions, room stores and member lists. */
   readers = [];
+  counter = new Counter(this);
   /** The times of new links, and whether each has lost the session. */
   reconnects = [];
   isClosed = false;
@@ -43,10 +45,11 @@ export class Page {
 
   constructor(run, tab, user) {
     Object.assign(this, { run, tab, user, name: run.name("page"), data: { name: user } });
-    const { isMinified, transports, timeout } = run.program;
+    const { isMinified, transports, timeout, webSocketFault } = run.program;
+    const chosen = !webSocketFault && { transports: transports.map((name) => observedTransport(this, name)) };
     this.client = new (isMinified ? globalThis.Roomcast : modules).Client(tab.proxy.url + run.namespace, {
       timeout,
-      socket: { transports: transports.map((name) => observedTransport(this, name)), reconnectionDelay: 80, reconnectionDelayMax: 1000 },
+      socket: { ...chosen, reconnectionDelay: 80, reconnectionDelayMax: 1000 },
       storage: { getItem: (key) => tab.storage.get(key), setItem: (key, value) => this.isClosed || tab.storage.set(key, value) },
       getToken: ({ room }) => this.#getToken(room),
       onEvent: (event) => run.fail(new Error(`${this.name} got a direct event: ${event.name}`)),
@@ -78,6 +81,7 @@ export class Page {
 
   #onError(error) {
     if (error.cause === PLANNED) this.run.count(error.message);
+    else if (error.code === "unavailable" && !this.id) this.run.count("reports of the address");
     else if (error.code === "overloaded" || (error.code === "forbidden" && this.hasSignalledTokenRoom)) this.run.count(`reports of ${error.code}`);
     else this.run.fail(error.cause instanceof assert.AssertionError ? error.cause : new Error(`${this.name} reports ${error.code}: ${error.message}`, { cause: error }));
   }
@@ -154,7 +158,8 @@ export class Page {
       run.count("signals");
     });
 
-    const { ready, loadOlder, unsubscribe } = this.client.subscribe(rooms, { last, persist, onEvent, onGap, onSignal });
+    // The counter covers lists that share the positions of some rooms.
+    const { ready, loadOlder, unsubscribe } = this.client.subscribe(rooms, { last, persist: persist && `${persist} ${rooms}`, onEvent, onGap, onSignal });
     ready.then(() => (reader.ready = run.log(`${name} is ready`)), (error) => reader.isClosed || run.fail(error));
     reader.stop = unsubscribe;
     reader.loadOlder = (count) => loadOlder(count).then((page) => {

@@ -1,5 +1,6 @@
 // Generates and shrinks programs. Every step is valid in every state, so any step can be removed.
 import fc from "fast-check";
+import { WEBSOCKET_FAULTS } from "../support/proxy.mjs";
 
 /** No round of shrinking starts after this time. */
 const SHRINK_MS = 60_000;
@@ -41,13 +42,14 @@ const anyStep = weighted(
   [10, step("subscribe", subscription)],
   [4, step("store", { rooms, last, eventsMax: pick(1, 3, 8, 1000), throws: oneIn(4) })],
   [4, step("presence", { room, throws: oneIn(4) })],
+  [8, step("changeRooms", { rooms })],
   [6, step("unsubscribe", { which, again: oneIn(2) })],
   [10, step("publish", { rooms, count: pick(1, 1, 2, 6), abortAfter: weighted([3, pick(undefined)], [1, pick(0, 3, 100)]) })],
   [10, step("backend", { batch })],
   [3, step("signal", { rooms })],
   [6, step("loadOlder", { which, count: pick(1, 2, 5, 700) })],
   [3, step("status", { status: pick(null, "busy", { mood: 1 }) })],
-  [4, step("reload", { crashes: oneIn(2), switchesUser: oneIn(4), batch })],
+  [4, step("reload", { rooms, crashes: oneIn(2), switchesUser: oneIn(4), batch })],
   [4, step("cut")],
   [4, step("mute", { ms: pick(30, 200, 800) })],
   [3, step("outage", { ms: pick(100, 1000, 4500), batch })],
@@ -66,6 +68,10 @@ const program = fc.record({
   tokenDelay: pick(0, 0, 10, 150),
   timeout: pick(120_000, 120_000, 120_000, 700),
   transports: weighted([5, pick(["websocket"])], [3, pick(["websocket", "polling"], ["polling"], ["polling", "websocket"])]),
+  // With a fault, the client chooses its transports.
+  webSocketFault: weighted([9, pick(undefined)], [1, pick(...WEBSOCKET_FAULTS)]),
+  roundTripMs: pick(0, 0, 0, 0, 20, 100),
+  persistsCounter: oneIn(2),
   firstNode: fc.nat(3),
   rooms: fc.shuffledSubarray(ROOMS, { minLength: 4, maxLength: 4 }),
   steps: fc.tuple(step("backend", { batch }), step("subscribe", subscription), fc.array(anyStep, { minLength: 8, maxLength: 30, size: "max" }))

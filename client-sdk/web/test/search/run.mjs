@@ -1,6 +1,7 @@
 // Executes one program in two tabs, with its own rooms, users and proxies.
 import { setTimeout as sleep } from "node:timers/promises";
 import { startProxy } from "../support/proxy.mjs";
+import { checkTrack } from "./counter.mjs";
 import { eventually, soon, soonEqual } from "./eventually.mjs";
 import { Ledger } from "./ledger.mjs";
 import { checkReader, hasHistory } from "./oracle.mjs";
@@ -27,6 +28,7 @@ const STEPS = {
   subscribe: openFeed,
   store: openFeed,
   presence: (run, { page }, step) => page.open({ ...step, rooms: [run.rooms[step.room]] }),
+  changeRooms: (run, { page }, { rooms }) => page.counter.setRooms(rooms),
   unsubscribe(run, { page }, { which, again }) {
     const reader = choose(page.readers, which);
     if (reader) page.unsubscribe(reader);
@@ -44,13 +46,14 @@ const STEPS = {
   loadOlder: (run, { page }, { which, count }) =>
     choose(page.readers.filter(({ kind, rooms }) => kind !== "presence" && rooms.every(hasHistory)), which)?.loadOlder(count),
   status: (run, { page }, { status }) => page.client.setStatus((page.status = status)),
-  reload(run, tab, { crashes, switchesUser, batch }) {
+  reload(run, tab, { rooms, crashes, switchesUser, batch }) {
     const { page } = tab;
     const missed = crashes ? offline(tab, () => run.publish(batch)) : run.publish(batch);
     page.close();
     run.count(crashes ? "crashes" : "reloads");
     tab.page = new Page(run, tab, switchesUser ? run.users.find((user) => user !== page.user) : page.user);
     for (const { options } of page.readers) tab.page.open(options);
+    if (page.counter.tracks.size) tab.page.counter.setRooms(rooms);
     return missed;
   },
   cut: (run, { proxy }) => proxy.cut(),
@@ -87,6 +90,8 @@ class Run {
   tabs = [];
   /** The readers of all pages, including closed ones. */
   readers = [];
+  /** The rooms of all counters. */
+  tracks = [];
   trace = [];
   #unfinished = new Set();
   #began = performance.now();
@@ -124,9 +129,10 @@ class Run {
   }
 
   async execute() {
-    const { firstNode, isOneUser, steps } = this.program;
+    const { firstNode, isOneUser, steps, webSocketFault, roundTripMs } = this.program;
     for (const index of [0, 1]) {
       const proxy = await startProxy(this.cluster.nodes.map((_, at, nodes) => choose(nodes, firstNode + index + at)));
+      Object.assign(proxy, { webSocketFault, roundTripMs });
       const tab = { proxy, storage: new Map(), outages: 0, tokensFailUntil: { login: 0, room: 0 } };
       tab.page = new Page(this, tab, this.users[isOneUser ? 0 : index]);
       this.tabs.push(tab);
@@ -160,6 +166,7 @@ class Run {
       await this.ledger.readHistory();
       this.ledger.check();
       for (const reader of this.readers) if (reader.kind !== "presence") checkReader(this, reader);
+      for (const track of this.tracks) checkTrack(this, track);
       for (const { page } of this.tabs) await this.#checkSession(page);
       if (this.#error) throw this.#error;
     });
@@ -167,7 +174,7 @@ class Run {
 
   async #checkSession(page) {
     const { sockets: [socket] } = await this.get("sockets", { room: page.id });
-    const wanted = new Set([page.id, `joined:${this.id}`, ...page.readers.flatMap(({ rooms }) => rooms)]);
+    const wanted = new Set([page.id, `joined:${this.id}`, ...page.counter.tracks.keys(), ...page.readers.flatMap(({ rooms }) => rooms)]);
     soonEqual(socket?.rooms.toSorted(), [...wanted].sort(), `the rooms of ${page.name}`);
 
     // The API does not show a status. That of an abandoned session is unknown.

@@ -1,6 +1,30 @@
-// A round-robin TCP load balancer whose connections a test can break.
+// A round-robin TCP load balancer whose connections a test can break or delay.
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
+import { Transform } from "node:stream";
+
+/** What a company's proxy can do to a WebSocket request. */
+export const WEBSOCKET_FAULTS = ["ignores the request", "drops all frames", "closes after the upgrade"];
+
+/** Passes each chunk and the end after a delay, in order. */
+function delayed(ms) {
+  return new Transform({
+    transform(chunk, _, done) {
+      setTimeout(() => this.push(chunk), ms);
+      done();
+    },
+    flush: (done) => void setTimeout(done, ms),
+  });
+}
+
+function breakWebSocket({ client, upstream }, fault) {
+  upstream.unpipe().resume();
+  if (fault === "ignores the request") return;
+  upstream.once("data", (bytes) => {
+    client.write(bytes.subarray(0, bytes.indexOf("\r\n\r\n") + 4));
+    if (fault === "closes after the upgrade") client.end();
+  });
+}
 
 export async function startProxy(nodes) {
   const pairs = new Set();
@@ -12,8 +36,11 @@ export async function startProxy(nodes) {
     const pair = { client, upstream, node };
     pairs.add(pair);
     for (const [from, to] of [[client, upstream], [upstream, client]]) {
-      from.on("error", () => to.destroy()).on("close", () => to.destroyed && pairs.delete(pair)).pipe(to);
+      from.on("error", () => to.destroy()).on("close", () => to.destroyed && pairs.delete(pair));
+      (proxy.roundTripMs ? from.pipe(delayed(proxy.roundTripMs / 2)) : from).pipe(to);
     }
+    // A client can reuse the connection of an earlier request for its upgrade.
+    if (proxy.webSocketFault) client.on("data", (bytes) => /^upgrade: websocket/im.test(bytes) && breakWebSocket(pair, proxy.webSocketFault));
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const proxy = {
@@ -22,6 +49,9 @@ export async function startProxy(nodes) {
     url: `http://127.0.0.1:${server.address().port}`,
     /** Whether new connections fail. */
     isOffline: false,
+    /** These two apply to new connections. */
+    roundTripMs: 0,
+    webSocketFault: undefined,
     cut: () => pairs.forEach(({ client, upstream }) => [client, upstream].forEach((socket) => socket.destroy())),
     /** Discards what the nodes send on the current connections. Requests still arrive. */
     mute: () => pairs.forEach(({ upstream }) => upstream.unpipe().resume()),

@@ -1,0 +1,66 @@
+// An unread counter: a subscription whose list of rooms changes. Its rules hold for each room separately.
+import assert from "node:assert/strict";
+import { soon } from "./eventually.mjs";
+import { canLoseEvents, needsToken } from "./oracle.mjs";
+
+/** A *track* is one room's part of a counter. With `persist`, it continues whenever its user lists the room again in that tab. */
+export class Counter {
+  /** The tracks of the current list. */
+  tracks = new Map();
+  #subscription;
+
+  constructor(page) {
+    this.page = page;
+  }
+
+  setRooms(rooms) {
+    const { run, client, name } = this.page;
+    const tracks = new Map(rooms.map((room) => [room, this.tracks.get(room) ?? this.#openTrack(room)]));
+    run.log(`the counter of ${name} has ${rooms}`);
+    run.count("changed lists of rooms", +!!this.#subscription);
+    this.tracks = tracks;
+    const ready = this.#subscription?.setRooms(rooms) ?? (this.#subscription = client.subscribe(rooms, {
+      persist: run.program.persistsCounter ? "counter" : undefined,
+      onEvent: (event) => this.#onEvent(event),
+      onGap: (gap) => gap.rooms.forEach((room) => this.#onGap(room)),
+    })).ready;
+    ready.then(() => {
+      if (this.tracks === tracks) for (const track of tracks.values()) track.ready = Math.min(track.ready, run.now());
+    }, (error) => this.page.isClosed || run.fail(error));
+  }
+
+  #openTrack(room) {
+    const { run, tab, user } = this.page;
+    const stored = run.program.persistsCounter && run.tracks.find((track) => track.tab === tab && track.user === user && track.room === room);
+    return stored || run.tracks[run.tracks.push({ room, tab, user, opened: run.now(), ready: Infinity, events: [], gaps: [] }) - 1];
+  }
+
+  #onEvent(event) {
+    const { run, name } = this.page;
+    const publish = run.ledger.identify({ ...event, rooms: run.ledger.publishes[event.data.number].rooms }, run.rooms);
+    run.log(`the counter of ${name} gets event ${publish.number} for ${event.rooms}`);
+    assert.ok(event.rooms.length && event.rooms.every((room) => this.tracks.has(room)), `the counter of ${name} has an event for ${event.rooms}`);
+    for (const room of event.rooms) this.tracks.get(room).events.push(publish);
+  }
+
+  #onGap(room) {
+    const { run, name } = this.page;
+    const isPossible = canLoseEvents(run, room) || (run.program.hasShortGrants && needsToken(room));
+    assert.ok(this.tracks.has(room) && isPossible, `the counter of ${name} has a false gap in ${room}`);
+    this.tracks.get(room).gaps.push(run.log(`the counter of ${name} has a gap in ${room}`));
+  }
+}
+
+export function checkTrack(run, track) {
+  const { room, tab, opened, ready, events, gaps } = track;
+  const history = run.ledger.history([room]);
+  const positions = events.map((event) => history.indexOf(event));
+  const subject = `a counter has the events ${events.map(({ number }) => number)} of ${room}`;
+  assert.ok(positions.every((position, index) => position > (positions[index - 1] ?? -1)), `${subject}, which are repeated or out of order`);
+  assert.ok(events.every(({ acknowledged }) => acknowledged > opened), `${subject}, which start too early`);
+  const isDue = (event, position) => event.sent > ready || position > positions[0];
+  const isExcused = (event) => canLoseEvents(run, room) && gaps.some((time) => time > event.sent);
+  const missing = history.findIndex((event, position) => isDue(event, position) && !events.includes(event) && !isExcused(event));
+  assert.ok(missing < 0 || !(missing < positions.at(-1)), `${subject}, and has skipped event ${history[missing]?.number}`);
+  if (tab.page.counter.tracks.get(room) === track) soon(ready < Infinity && missing < 0, `${subject}, and lacks event ${history[missing]?.number}`);
+}
