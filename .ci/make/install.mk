@@ -81,7 +81,7 @@ $(NODE_BACKEND)/dist/ready: $(wildcard $(addprefix $(NODE_BACKEND)/src/,*.ts bac
 	@touch $@
 
 # The package @roomcast/client.
-$(WEB_CLIENT)/dist/ready: $(wildcard $(WEB_CLIENT)/src/*.ts) $(addprefix $(WEB_CLIENT)/,build.mjs tsconfig.json node_modules)
+$(WEB_CLIENT)/dist/ready: $(wildcard $(WEB_CLIENT)/src/*.ts $(WEB_CLIENT)/src/server/*.ts) $(addprefix $(WEB_CLIENT)/,build.mjs tsconfig.json node_modules)
 	cd $(WEB_CLIENT) && npm run --silent build
 	@touch $@
 

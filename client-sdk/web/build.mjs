@@ -1,6 +1,6 @@
-// Builds dist/: ES modules with their types, and the bundle for a script tag.
+// Builds dist/: ES modules with their types, a CommonJS copy for Jest, and the bundle for a script tag.
 import { execFileSync } from "node:child_process";
-import { copyFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 
@@ -10,6 +10,17 @@ const GZIPPED_BYTES_MAX = 15_000;
 
 rmSync("dist", { recursive: true, force: true });
 execFileSync(process.execPath, ["node_modules/typescript/bin/tsc"], { stdio: "inherit" });
+
+// Node.js and bundlers take the ES modules even for `require`, so that a program has one `RoomcastError`.
+const files = readdirSync("dist", { recursive: true });
+for (const file of files.filter((name) => name.endsWith(".d.ts"))) cpSync(`dist/${file}`, `dist/cjs/${file}`);
+const commonJs = { format: "cjs", outbase: "dist", outdir: "dist/cjs", target: "es2022", allowOverwrite: true };
+await build({ ...commonJs, entryPoints: files.filter((name) => name.endsWith(".js")).map((name) => `dist/${name}`) });
+// `jose` has no CommonJS build.
+const licence = { js: `/*! Contains jose:\n${readFileSync("node_modules/jose/LICENSE.md", "utf8")}*/` };
+await build({ ...commonJs, entryPoints: ["dist/server/signer.js"], bundle: true, external: ["../errors.js", "../wire.js"], banner: licence });
+writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
+
 const { outputFiles: [bundled] } = await build({
   stdin: { contents: 'import { Client, RoomcastError } from "./index.ts"; globalThis.Roomcast = { Client, RoomcastError };', resolveDir: "src" },
   write: false,

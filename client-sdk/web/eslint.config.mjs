@@ -9,7 +9,7 @@ export default defineConfig(
   { languageOptions: { globals: { ...globals.browser, ...globals.node } } },
   { files: ["**/*.ts", "**/*.tsx"], extends: [typed.configs.recommended] },
   {
-    files: ["src/*.ts"],
+    files: ["src/**/*.ts"],
     extends: [typed.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
   },

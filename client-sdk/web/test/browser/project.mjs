@@ -26,7 +26,7 @@ export async function buildProject(roomcastUrl) {
   cpSync(EXAMPLE, dir, { recursive: true, filter: (path) => !["node_modules", "dist", "roomcast-data"].includes(basename(path)) });
   const { stdout: tarball } = await npm(join(EXAMPLE, ".."), "pack", "--silent", "--ignore-scripts", "--pack-destination", root);
   await npm(dir, "install", "--prefer-offline", "--include=dev", join(root, tarball.trim()));
-  const locked = lockedPackages(EXAMPLE);
+  const locked = [EXAMPLE, join(EXAMPLE, "..")].flatMap(lockedPackages);
   assert.deepEqual(lockedPackages(dir).filter((name) => !locked.includes(name)), []);
   await npm(dir, "run", "build");
 

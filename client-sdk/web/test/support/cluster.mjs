@@ -46,6 +46,7 @@ export async function startCluster({ policy, members = 1, gateways = 0, flags = 
     binary: binary(), dir: cluster.dir, nodes, secret, apiToken, api,
     stop: () => cluster.stop(),
     readLog: () => cluster.log,
+    write: (name, text) => cluster.write(name, text),
     setPolicy: (text) => cluster.write("policy.toml", text),
     publish: (rooms, event, data, fields) => api("publish", { rooms: [rooms].flat(), event, args: [data], key: randomUUID(), ...fields }),
     /** Signs a token that expires after `seconds`. A node accepts it for 30 more seconds, so `seconds` can be negative. */

@@ -1,0 +1,177 @@
+// Records the answers of the Vercel AI SDK, so that any server can resume them.
+//
+// The answers of one chat share a room. An answer begins with an empty event, whose ID its parts name. The parts' texts together
+// have one chunk per line. A part has a number instead of an idempotency key, because a cluster remembers too few keys for this rate.
+
+import { checkCount, guard, hasCode, type Report, RoomcastError } from "../errors.js";
+import { ignore } from "../scope.js";
+import { compare } from "../wire.js";
+import type { ServerClient } from "./client.js";
+import { sleep } from "./http.js";
+import type { AnswersOptions, ErrorChunk, Recording } from "./types.js";
+
+/** With this pause between parts, 500 answers cause 2,000 events per second. The default retention holds 5,500. */
+const PART_EVERY_MS = 250;
+/** Counts characters. Even if all are escaped, a part stays below the default `event_bytes_max`. */
+const PART_LENGTH_MAX = 100_000;
+/** Longer than a publish takes while a node is cut off. */
+const SILENCE_MS = 30_000;
+/** A quiet producer sends this many empty parts within the readers' `silenceMs`. */
+const HEARTBEATS = 6;
+/** The newest events that are searched for the latest answer. A delayed retry can put an old part after new ones. */
+const LOOKBACK_EVENTS = 8;
+
+interface Part {
+  start: string;
+  number: number;
+  text: string;
+  isLast?: boolean;
+}
+
+type Store = ServerClient<{ start: undefined; part: Part }>;
+
+const errorChunk = (code: string, message: string): ErrorChunk => ({ type: "error", errorText: `answer_${code}: ${message}` });
+
+function roomOf(chatId: string): string {
+  if (chatId && typeof chatId === "string") return `answer:${chatId}`;
+  throw new RoomcastError("invalid", "chatId must be a text that is not empty");
+}
+
+/** Writes chunks as lines. Consecutive deltas that differ only in their text become one chunk. */
+function toLines(chunks: unknown[]): string {
+  const merged: unknown[] = [];
+  let previous: string | undefined;
+  for (const chunk of chunks as (Record<string, unknown> | undefined)[]) {
+    const field = ["delta", "inputTextDelta"].find((name) => typeof chunk?.[name] === "string" && String(chunk.type).endsWith("-delta"));
+    const rest = field && JSON.stringify({ ...chunk, [field]: "" });
+    const last = merged.at(-1) as Record<string, string>;
+    if (field && rest === previous) merged[merged.length - 1] = { ...last, [field]: `${last[field]}${chunk?.[field] as string}` };
+    else merged.push(chunk ?? null);
+    previous = rest;
+  }
+  return merged.map((chunk) => `${JSON.stringify(chunk)}\n`).join("");
+}
+
+/** Makes the AI SDK's answers resumable. Give it a namespace that the policy does not list, so that no client can read them. */
+export class Answers {
+  readonly #store: Store;
+  readonly #silenceMs: number;
+  readonly #report: Report;
+
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any -- The application's own events do not matter here.
+  constructor(client: ServerClient<any, any>, { silenceMs = SILENCE_MS, onError = console.error }: AnswersOptions = {}) {
+    checkCount("silenceMs", silenceMs, HEARTBEATS * PART_EVERY_MS);
+    this.#store = client as Store;
+    this.#silenceMs = silenceMs;
+    this.#report = (error) => void guard("onError", () => onError(error), console.error);
+  }
+
+  /** Records a chat's next answer. The returned stream never waits for Roomcast, and a failed recording does not affect it. */
+  record<Chunk>(chatId: string, chunks: ReadableStream<Chunk>): Recording<Chunk> {
+    const room = roomOf(chatId);
+    const [stream, recorded] = chunks.tee();
+    let pending: unknown[] | undefined = [];
+    const ended = new AbortController();
+    const reading = (async () => {
+      try {
+        for (let reader = recorded.getReader(), read; !(read = await reader.read()).done; ) pending?.push(read.value);
+      } catch {
+        // The response's stream has the error itself, which may not be fit for users.
+        pending?.push(errorChunk("failed", "the answer has ended with an error"));
+      }
+      ended.abort();
+    })();
+    const writing = this.#write(room, pending, ended.signal).catch((cause: unknown) => {
+      pending = undefined;
+      this.#report(cause instanceof RoomcastError ? cause : new RoomcastError("invalid", "a chunk cannot be written as JSON", cause));
+    });
+    return { stream, done: Promise.all([reading, writing]).then(ignore) };
+  }
+
+  /**
+   * Returns a chat's unfinished answer from its beginning, or `null` if there is none. With `includeFinished`, it also returns a
+   * finished answer that is still retained. Set that if the page may lack the answer, because it has ended after the page loaded.
+   */
+  async resume<Chunk = never>(chatId: string, { includeFinished = false } = {}): Promise<ReadableStream<Chunk | ErrorChunk> | null> {
+    const room = roomOf(chatId);
+    const { events } = await this.#store.history(room, { last: LOOKBACK_EVENTS });
+    const start = events.map((event) => (event.name === "part" ? event.data.start : event.id)).sort(compare).pop();
+    if (!start || (!includeFinished && events.some(({ data }) => data?.start === start && data.isLast))) return null;
+    const cancelled = new AbortController();
+    const chunks = this.#read(room, start, cancelled.signal);
+    return new ReadableStream({
+      async pull(controller) {
+        const { done, value } = await chunks.next();
+        if (cancelled.signal.aborted) return;
+        if (done) controller.close();
+        else controller.enqueue(value as Chunk);
+      },
+      async cancel() {
+        cancelled.abort();
+        await chunks.return();
+      },
+    });
+  }
+
+  /** Publishes the chunks that arrive in `pending`, until the answer has ended. */
+  async #write(room: string, pending: unknown[], ended: AbortSignal): Promise<void> {
+    const { id: start } = await this.#store.publish(room, "start");
+    let text = "";
+    for (let number = 0, sentAt = performance.now(); ; ) {
+      if (!text) await sleep(PART_EVERY_MS, ended);
+      text += toLines(pending.splice(0));
+      const isLast = ended.aborted && text.length <= PART_LENGTH_MAX;
+      if (!text && !isLast && performance.now() - sentAt < this.#silenceMs / HEARTBEATS) continue;
+      await this.#store.publish(room, "part", { start, number: number++, text: text.slice(0, PART_LENGTH_MAX), ...(isLast && { isLast }) }, { key: null });
+      if (isLast) return;
+      text = text.slice(PART_LENGTH_MAX);
+      sentAt = performance.now();
+    }
+  }
+
+  async *#read(room: string, start: string, cancelled: AbortSignal): AsyncGenerator<unknown, void> {
+    let rest = "";
+    let expected = 0;
+    try {
+      for await (const { number, text, isLast } of this.#parts(room, start, cancelled)) {
+        if (number < expected) continue;
+        if (number > expected++) throw new RoomcastError("gap", "a part is missing");
+        const lines = (rest + text).split("\n");
+        rest = lines.pop() as string;
+        for (const line of lines) yield JSON.parse(line);
+        if (isLast) return;
+      }
+      yield errorChunk("abandoned", "the server that was writing the answer has stopped");
+    } catch (error) {
+      const isExpired = hasCode(error, "gap");
+      if (!isExpired) this.#report(error as RoomcastError);
+      yield isExpired ? errorChunk("expired", "a part of the answer is no longer retained") : errorChunk("unavailable", "the answer cannot be read");
+    }
+  }
+
+  /** Yields the parts of one answer, until its producer is silent. */
+  async *#parts(room: string, start: string, cancelled: AbortSignal): AsyncGenerator<Part, void> {
+    for (let after = start; !cancelled.aborted; ) {
+      const silent = new AbortController();
+      const stop = () => silent.abort();
+      let timer = setTimeout(stop, this.#silenceMs);
+      cancelled.addEventListener("abort", stop);
+      try {
+        for await (const { id, data } of this.#store.follow(room, { after, signal: silent.signal })) {
+          after = id;
+          if (data?.start !== start) continue;
+          clearTimeout(timer);
+          yield data;
+          timer = setTimeout(stop, this.#silenceMs);
+        }
+      } finally {
+        clearTimeout(timer);
+        cancelled.removeEventListener("abort", stop);
+      }
+      if (cancelled.aborted) return;
+      // The silence may be that of the stream's node.
+      const { events, complete } = await this.#store.history(room, { after });
+      if (complete && !events.some(({ data }) => data?.start === start)) return;
+    }
+  }
+}

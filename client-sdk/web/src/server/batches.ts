@@ -1,0 +1,116 @@
+// Sends the publishes of each namespace in batches, one batch at a time.
+//
+// There is no background task, because an edge runtime ends the tasks of a request with that request. Each caller waits with its own
+// timer, and the first one to find the namespace idle sends the next batch for all.
+
+import { RoomcastError } from "../errors.js";
+import { ignore } from "../scope.js";
+import { ATTEMPT_MS, Failure, type Http, type WireError } from "./http.js";
+
+/** The API's limit. */
+const BATCH_EVENTS_MAX = 1000;
+/** Counts characters. At three bytes each, a batch stays far below the API's 8 MiB. A larger event is sent alone. */
+const BATCH_LENGTH_MAX = 1_000_000;
+/** Further publishes to the namespace fail with `overloaded`. */
+const PENDING_MAX = 10_000;
+/** After an attempt's time and this margin, its caller is gone, and another one takes over. */
+const TAKEOVER_MS = ATTEMPT_MS + 1000;
+
+type Outcome = { ok: true; offset: string } | { ok: false; error: WireError };
+
+interface Publish {
+  json: string;
+  offset?: string;
+  /** The latest failure. */
+  failure?: Failure;
+  /** The attempts that may have been applied, including one in flight. */
+  uncertain: number;
+}
+
+interface Queue {
+  /** In the order of the calls. */
+  publishes: Set<Publish>;
+  /** No batch starts before this time. The end of a batch changes it. */
+  busyUntil: number;
+  /** The callers that wait for the end of a batch. */
+  waiting: Set<() => void>;
+  failures: number;
+}
+
+const isPending = ({ offset, failure }: Publish) => offset === undefined && failure?.isTemporary !== false;
+
+function nextBatch({ publishes }: Queue): Publish[] {
+  const batch: Publish[] = [];
+  let length = 0;
+  for (const publish of publishes) {
+    if (!isPending(publish)) continue;
+    length += publish.json.length;
+    if (batch.length === BATCH_EVENTS_MAX || (batch.length && length > BATCH_LENGTH_MAX)) break;
+    batch.push(publish);
+  }
+  return batch;
+}
+
+export class Batches {
+  readonly #queues = new Map<string, Queue>();
+
+  constructor(readonly http: Http) {}
+
+  /** Returns the event's offset. */
+  async publish(namespace: string, json: string): Promise<string> {
+    const queue: Queue = this.#queues.get(namespace) ?? { publishes: new Set(), busyUntil: 0, waiting: new Set(), failures: 0 };
+    if (queue.publishes.size >= PENDING_MAX) throw new RoomcastError("overloaded", `${PENDING_MAX} publishes are already pending`);
+    const publish: Publish = { json, uncertain: 0 };
+    const deadline = performance.now() + this.http.timeout;
+    this.#queues.set(namespace, queue);
+    queue.publishes.add(publish);
+    // The calls of one task share a batch.
+    await Promise.resolve();
+    for (let now; isPending(publish) && (now = performance.now()) < deadline; ) {
+      if (now >= queue.busyUntil) void this.#send(queue);
+      await this.#wait(queue, Math.min(deadline, queue.busyUntil) - now);
+    }
+    queue.publishes.delete(publish);
+    if (!queue.publishes.size) this.#queues.delete(namespace);
+    if (publish.offset !== undefined) return publish.offset;
+    const failure = publish.failure ?? new Failure({ code: "unavailable", message: `the publish did not succeed within ${this.http.timeout} ms` });
+    throw failure.toError(publish.uncertain > 0);
+  }
+
+  async #wait({ waiting }: Queue, ms: number): Promise<void> {
+    let wake = ignore;
+    const woken = new Promise<void>((resolve) => (wake = resolve));
+    const timer = setTimeout(wake, ms);
+    waiting.add(wake);
+    await woken;
+    // Only the caller's own request may touch its timer.
+    clearTimeout(timer);
+    waiting.delete(wake);
+  }
+
+  async #send(queue: Queue): Promise<void> {
+    const batch = nextBatch(queue);
+    const busyUntil = (queue.busyUntil = performance.now() + TAKEOVER_MS);
+    for (const publish of batch) publish.uncertain++;
+    const body = `{"publishes":[${batch.map(({ json }) => json).join()}]}`;
+    const results = await this.http.attemptJson<{ outcomes: Outcome[] }>({ route: "publish-batch", body }).then(
+      ({ outcomes }) => outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error))),
+      (failure: Failure) => failure,
+    );
+    let retried: Failure | undefined;
+    for (const [index, publish] of batch.entries()) {
+      const result = Array.isArray(results) ? results[index] : results;
+      if (!(result instanceof Failure)) publish.offset ??= result;
+      else {
+        publish.failure = result;
+        if (!result.isUncertain) publish.uncertain--;
+        if (result.isTemporary) retried = result;
+      }
+    }
+    // A node that rejects single events responds with 200.
+    if (retried && Array.isArray(results)) this.http.leave();
+    queue.failures = retried ? queue.failures + 1 : 0;
+    if (queue.busyUntil === busyUntil) queue.busyUntil = retried ? performance.now() + this.http.pause(queue.failures, retried) : 0;
+    for (const wake of queue.waiting) wake();
+  }
+}

@@ -1,0 +1,107 @@
+import { RoomcastError } from "../errors.js";
+import type { AnyEvents, Member, RoomEvent, Rooms } from "../types.js";
+import { type Arguments, randomKey, roomList } from "../wire.js";
+import { Batches } from "./batches.js";
+import { decode, encode, type WireEvent } from "./events.js";
+import { follow } from "./follow.js";
+import { Http } from "./http.js";
+import type { FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
+
+interface WirePage {
+  events: WireEvent[];
+  more: boolean;
+  complete: boolean;
+  offset: string;
+}
+
+interface WireMembers<Data> {
+  members: { id: string; identity: string | null; data: Data | null; away: boolean }[];
+  next: string | null;
+}
+
+/** The API takes an empty namespace for `/`, which would hide a missing value. */
+function checkNamespace(namespace: string): string {
+  if (namespace && typeof namespace === "string") return namespace;
+  throw new RoomcastError("invalid", "namespace must be a name, such as /chat");
+}
+
+/**
+ * Calls the HTTP API for one namespace. It opens no lasting connection, and needs no closing.
+ *
+ * `Events` maps each event's name to its data, as for `Client`. Every call is repeated at another node after a temporary failure.
+ */
+export class ServerClient<Events = AnyEvents, Data = unknown> {
+  readonly #options: ServerOptions;
+  readonly #namespace: string;
+  #batches: Batches;
+
+  constructor(options: ServerOptions) {
+    const { namespace = "/" } = options;
+    this.#options = options;
+    this.#namespace = checkNamespace(namespace);
+    this.#batches = new Batches(new Http(options));
+  }
+
+  /** Returns a client for another namespace. It shares this client's batches and its choice of node. */
+  of(namespace: string): ServerClient<Events, Data> {
+    const other = new ServerClient<Events, Data>({ ...this.#options, namespace: checkNamespace(namespace) });
+    other.#batches = this.#batches;
+    return other;
+  }
+
+  /**
+   * Publishes an event once, and resolves after it is durable. Simultaneous calls share a request. After `unknown_outcome` or
+   * `internal`, the event may exist. After any other error, it does not.
+   */
+  async publish<Name extends keyof Events & string>(
+    rooms: Rooms,
+    name: Name,
+    ...[data, { key, except } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions]>
+  ): Promise<{ id: string }> {
+    const namespace = this.#namespace;
+    const json = encode({ namespace, rooms: roomList(rooms), except, event: name, key: key === null ? key : key || randomKey() }, data);
+    return { id: await this.#batches.publish(namespace, json) };
+  }
+
+  async history(room: string, { after, before, last, limit }: HistoryOptions = {}): Promise<HistoryPage<Events, Data>> {
+    const rooms = roomList(room);
+    const query = { namespace: this.#namespace, room, after, before, last, limit };
+    const { events, more, complete, offset } = await this.#batches.http.call<WirePage>({ route: "history", query });
+    return { events: events.map((event) => decode(event, rooms) as RoomEvent<Events, Data>), more, complete, next: offset };
+  }
+
+  /** Yields the events of up to 100 rooms, each once and in order. It reconnects without a time limit. */
+  follow(rooms: Rooms, options: FollowOptions = {}): AsyncGenerator<RoomEvent<Events, Data>, void> {
+    return follow(this.#batches.http, this.#namespace, roomList(rooms), options) as AsyncGenerator<RoomEvent<Events, Data>, void>;
+  }
+
+  /** Returns the sockets in a room, including those that are away. The API does not show their status. */
+  async members(room: string): Promise<Member<Data, never>[]> {
+    roomList(room);
+    const all: Member<Data, never>[] = [];
+    for (let after: string | null = ""; after !== null; ) {
+      const query = { namespace: this.#namespace, room, away: true, after };
+      const page: WireMembers<Data> = await this.#batches.http.call({ route: "members", query });
+      for (const { id, identity, data, away } of page.members) all.push({ id, identity, data, state: away ? "away" : "connected" });
+      after = page.next;
+    }
+    return all;
+  }
+
+  /**
+   * Invalidates all current tokens of an identity, or one token, in all namespaces, and ends their sessions. `token` is a token or
+   * its ID. The revocation lasts 30 days.
+   */
+  async revoke(whose: { identity: string } | { token: string }): Promise<void> {
+    await this.#post("revoke", whose);
+  }
+
+  /** Asks a user's connected clients to fetch new tokens, for example after a change of role. */
+  async renewTokens(identity: string): Promise<void> {
+    await this.#post("renew-tokens", { namespace: this.#namespace, identity });
+  }
+
+  #post(route: string, body: object): Promise<unknown> {
+    return this.#batches.http.call({ route, body: JSON.stringify(body) });
+  }
+}

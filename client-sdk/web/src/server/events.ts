@@ -1,0 +1,50 @@
+// Converts events to and from the JSON of the HTTP API, in which a binary value is a placeholder with an attachment in Base64.
+
+import { RoomcastError } from "../errors.js";
+import type { RoomEvent, Sender } from "../types.js";
+import { copyBinary } from "../wire.js";
+
+export interface WireEvent {
+  offset: string;
+  event: string;
+  args: unknown[];
+  attachments: string[];
+  at: number;
+  rooms: string[];
+  origin: RoomEvent["origin"];
+  sender: Sender | null;
+}
+
+/** `fromCharCode` takes only so many arguments. */
+const SLICE_BYTES = 8192;
+
+function toBase64(bytes: Uint8Array): string {
+  let text = "";
+  for (let start = 0; start < bytes.length; start += SLICE_BYTES) text += String.fromCharCode(...bytes.subarray(start, start + SLICE_BYTES));
+  return btoa(text);
+}
+
+/** Returns the JSON of a publish. */
+export function encode(fields: object, data: unknown): string {
+  const attachments: string[] = [];
+  function replace(this: Record<string, unknown>, key: string, value: unknown) {
+    const binary = copyBinary(this[key]);
+    if (binary instanceof Blob) throw new Error("a Blob is not supported; expected: an ArrayBuffer or a Uint8Array");
+    return binary ? { _placeholder: true, num: attachments.push(toBase64(new Uint8Array(binary))) - 1 } : value;
+  }
+  try {
+    // The attachments are complete after the arguments have been written.
+    return JSON.stringify({ ...fields, args: data === undefined ? [] : [data], attachments }, replace);
+  } catch (cause) {
+    throw new RoomcastError("invalid", `the data cannot be written as JSON: ${(cause as Error).message}`, cause);
+  }
+}
+
+/** `own` has the rooms that were asked for. */
+export function decode({ offset, event, args, attachments, at, rooms, origin, sender }: WireEvent, own: readonly string[]): RoomEvent {
+  const binary = attachments.map((text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0)));
+  const restore = (_: string, value: { _placeholder?: unknown; num?: unknown } | null) =>
+    (value?._placeholder === true && typeof value.num === "number" && binary[value.num]) || value;
+  const values = binary.length ? (JSON.parse(JSON.stringify(args), restore) as unknown[]) : args;
+  return { name: event, data: values[0], args: values, id: offset, at, rooms: rooms.filter((room) => own.includes(room)), origin, sender: sender ?? undefined };
+}

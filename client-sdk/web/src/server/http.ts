@@ -1,0 +1,172 @@
+// Calls the HTTP API (docs/reference/http.md), and changes the node after a failure.
+
+import { checkCount, RoomcastError } from "../errors.js";
+import { backoff } from "../scope.js";
+import type { ServerOptions } from "./types.js";
+
+const TIMEOUT_MS = 30_000;
+/** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
+export const ATTEMPT_MS = 8000;
+/** The errors of Node.js and Bun for a request that was never sent. */
+const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
+
+/** An error as the API writes it. */
+export interface WireError {
+  code: string;
+  message: string;
+  retry_after_ms?: number | null;
+  reason?: string;
+}
+
+/** The failure of one attempt. */
+export class Failure extends Error {
+  constructor(readonly wire: WireError, cause?: unknown) {
+    super(wire.message, { cause });
+  }
+
+  /** Whether the request may have been applied. */
+  get isUncertain(): boolean {
+    return /^(unknown_outcome|timeout)$/.test(this.wire.code);
+  }
+
+  /** A full namespace rejects a retry too, at any node. */
+  get isTemporary(): boolean {
+    return this.isUncertain || (/^(unavailable|overloaded|rate_limited|namespace_moving)$/.test(this.wire.code) && this.wire.reason !== "memory_full");
+  }
+
+  /** `mayBeApplied` says whether any attempt of a write was uncertain. */
+  toError(mayBeApplied = false): RoomcastError {
+    const error = new RoomcastError(this.isUncertain ? "unavailable" : this.wire.code, this.message, this.cause);
+    return mayBeApplied ? new RoomcastError("unknown_outcome", `the request may have been applied: ${this.message}`, error) : error;
+  }
+}
+
+export type Query = Record<string, string | number | boolean | readonly string[] | undefined>;
+
+/** A request with a body is a `POST`. */
+export interface Request {
+  route: string;
+  query?: Query;
+  body?: string;
+}
+
+export const sleep = (ms: number, signal?: AbortSignal): Promise<void> =>
+  new Promise((resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", end);
+      resolve();
+    };
+    const timer = setTimeout(end, signal?.aborted ? 0 : ms);
+    signal?.addEventListener("abort", end);
+  });
+
+function parseUrl(text: string): string {
+  const url = typeof text === "string" && URL.canParse(text) ? new URL(text) : undefined;
+  if (url && /^https?:$/.test(url.protocol) && !url.username && !url.password) return url.origin + url.pathname.replace(/\/$/, "");
+  throw new RoomcastError("invalid", "url is not valid; expected: addresses of the API port without credentials, such as http://127.0.0.1:4001");
+}
+
+function toSearch(query: Query = {}): string {
+  const pairs = Object.entries(query).flatMap(([name, value]) => [value ?? []].flat().map((item) => [name, String(item)]));
+  return pairs.length ? `?${new URLSearchParams(pairs).toString()}` : "";
+}
+
+export class Http {
+  readonly timeout: number;
+  readonly #urls: string[];
+  readonly #headers: Record<string, string>;
+  readonly #fetch: ServerOptions["fetch"];
+  /** Counts the changes of node. Workers allow no random numbers before the first request. */
+  #turn?: number;
+
+  constructor({ url, token, timeout = TIMEOUT_MS, fetch }: ServerOptions) {
+    checkCount("timeout", timeout, 1);
+    this.timeout = timeout;
+    this.#urls = [url].flat().map(parseUrl);
+    if (!this.#urls.length) throw new RoomcastError("invalid", "url must have at least one address");
+    // The error of `fetch` would quote the token.
+    if (token && !/^[!-~]+$/.test(token.trim())) throw new RoomcastError("invalid", "token is not valid; expected: one token, without its name and scopes");
+    this.#headers = { "content-type": "application/json", "roomcast-fields": "all", ...(token && { authorization: `Bearer ${token.trim()}` }) };
+    this.#fetch = fetch;
+  }
+
+  /** Returns the time to wait after this many failures in a row. Each node is tried once without a pause. */
+  pause(failures: number, { wire }: Failure): number {
+    const rounds = Math.floor(failures / this.#urls.length);
+    return failures % this.#urls.length ? 0 : Math.max(wire.retry_after_ms ?? 0, backoff(rounds - 1, 100, 2000));
+  }
+
+  /** Makes one attempt, and passes a successful response to `read`. It throws a `Failure`. */
+  async attempt<Value>({ route, query, body }: Request, signal: AbortSignal, read: (response: Response, url: string) => Promise<Value>): Promise<Value> {
+    const turn = (this.#turn ??= Math.floor(Math.random() * this.#urls.length));
+    const url = this.#urls[turn % this.#urls.length] as string;
+    // Some frameworks cache the responses of `fetch`.
+    const init = { method: body ? "POST" : "GET", headers: this.#headers, body, signal, redirect: "manual", cache: "no-store" } as const;
+    try {
+      const response = await (this.#fetch ?? fetch)(`${url}/v1/${route}${toSearch(query)}`, init);
+      if (!response.ok) await readJson(response, url);
+      return await read(response, url);
+    } catch (cause) {
+      const failure = cause instanceof Failure ? cause : toFailure(cause, url);
+      if (failure.isTemporary) this.leave(turn);
+      throw failure;
+    }
+  }
+
+  /** Makes one attempt at a route that responds with JSON. */
+  async attemptJson<Reply>(request: Request, ms = ATTEMPT_MS): Promise<Reply> {
+    const controller = new AbortController();
+    const timer = setTimeout(() => controller.abort(new Error(`no response within ${Math.round(ms)} ms`)), ms);
+    try {
+      return await this.attempt(request, controller.signal, readJson<Reply>);
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+
+  /** Moves to the next node, unless a simultaneous request has already left this one. */
+  leave(turn = this.#turn ?? 0): void {
+    if (this.#turn === turn) this.#turn++;
+  }
+
+  /** Repeats a request after temporary failures, until the timeout. The request must be safe to repeat. */
+  async call<Reply>(request: Request): Promise<Reply> {
+    const deadline = performance.now() + this.timeout;
+    let mayBeApplied = false;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.attemptJson<Reply>(request, Math.min(ATTEMPT_MS, deadline - performance.now()));
+      } catch (error) {
+        const failure = error as Failure;
+        const pause = this.pause(failures, failure);
+        mayBeApplied ||= !!request.body && failure.isUncertain;
+        if (!failure.isTemporary || performance.now() + pause >= deadline) throw failure.toError(mayBeApplied);
+        await sleep(pause);
+      }
+    }
+  }
+}
+
+function toFailure(cause: unknown, url: string): Failure {
+  const { message, code, cause: inner } = cause as { message?: string; code?: unknown; cause?: { code?: unknown } };
+  const reason = String(inner?.code ?? code);
+  const isUnsent = UNSENT.test(reason);
+  return new Failure({ code: isUnsent ? "unavailable" : "unknown_outcome", message: `cannot reach ${url}: ${isUnsent ? reason : message}` }, cause);
+}
+
+/** Returns the body of a successful response. A proxy, or another kind of server, can respond with anything. */
+export async function readJson<Reply>(response: Response, url: string): Promise<Reply> {
+  const { status } = response;
+  const text = await response.text();
+  let body: { ok?: boolean; error?: WireError } | null | undefined;
+  try {
+    body = JSON.parse(text) as typeof body;
+  } catch {
+    // The status decides.
+  }
+  if (response.ok && body?.ok) return body as Reply;
+  if (body?.ok === false && body.error?.code) throw new Failure(body.error);
+  const code = status >= 500 || status === 408 ? "unknown_outcome" : status === 429 ? "overloaded" : status === 413 ? "too_large" : "invalid";
+  throw new Failure({ code, message: `${url} has responded with HTTP ${status}, but not as Roomcast's API does; expected: the API port of a node` });
+}

@@ -1,0 +1,118 @@
+// The public types of `@roomcast/client/server`.
+
+import type { RoomcastError } from "../errors.js";
+import type { AnyEvents, Gap, RoomEvent } from "../types.js";
+
+export interface ServerOptions {
+  /** The API port of a load balancer, or those of several nodes, such as `http://127.0.0.1:4001`. */
+  url: string | readonly string[];
+  /** A token of the nodes' `api_token_file`. */
+  token?: string;
+  /** The default is `/`. */
+  namespace?: string;
+  /** The time for a call with its retries, in milliseconds. The default is 30,000. Keep it below the cluster's `key_window`. */
+  timeout?: number;
+  /** Replaces the global function, for example to trust a private certificate authority. */
+  fetch?: (url: string, init: RequestInit) => Promise<Response>;
+}
+
+export interface ServerPublishOptions {
+  /** The idempotency key. The default is a random one. With `null`, there is none, and a retry can repeat the event. */
+  key?: string | null;
+  /** The members of these rooms do not receive the event. */
+  except?: readonly string[];
+}
+
+/** Selects a page. Without `after`, `before` and `last`, it starts at the oldest retained event. */
+export interface HistoryOptions {
+  /** The ID of an event, or a page's `next`. */
+  after?: string;
+  /** Reads backward from the ID of an event, or from a page's `next`. */
+  before?: string;
+  /** Selects this many of the newest events. */
+  last?: number;
+  /** The default and the maximum are 500. A page of large events has fewer. */
+  limit?: number;
+}
+
+export interface HistoryPage<Events = AnyEvents, Data = unknown> {
+  /** Oldest first. */
+  readonly events: readonly RoomEvent<Events, Data>[];
+  /** Whether another page follows. */
+  readonly more: boolean;
+  /** It is false if requested events are no longer retained. */
+  readonly complete: boolean;
+  /** The `after` or `before` of the next page. After the last forward page, `follow` continues here. */
+  readonly next: string;
+}
+
+export interface FollowOptions {
+  /** The ID of an event, or a page's `next`. The default is the moment at which the iteration has connected. */
+  after?: string;
+  /** Should reload the state that the events change. Events wait for it. Without it, a gap ends the iteration with the error `gap`. */
+  onGap?: (gap: Gap) => unknown;
+  /** Receives the temporary failures, after which the iteration reconnects. */
+  onError?: (error: RoomcastError) => unknown;
+  /** Ends the iteration without an error. */
+  signal?: AbortSignal;
+}
+
+/** Has either `secret` or `privateKey`. */
+export interface SignerOptions {
+  /** A line of the nodes' `jwt_secret_file`. */
+  secret?: string;
+  /** A PKCS #8 key in PEM form, or an imported key. It needs `algorithm`. */
+  privateKey?: string | CryptoKey;
+  /** The default for a secret is `HS256`. */
+  algorithm?: string;
+  /** The `kid` under which the nodes know the public key. */
+  keyId?: string;
+  /** The nodes' `jwt_audience`. */
+  audience?: string;
+  /** The nodes' `jwt_issuer`. */
+  issuer?: string;
+}
+
+export interface TokenOptions {
+  /** The lifetime in seconds. The default is 900. A test can pass a negative one. */
+  seconds?: number;
+  /** The `jti`, by which the token can be revoked. The default is a random one. */
+  id?: string;
+}
+
+export interface UserTokenOptions<Data = unknown> extends TokenOptions {
+  /** Member lists and `sender` show it. */
+  data?: Data;
+  /** Further claims for the policy, such as `{ org: "acme" }`. */
+  claims?: Record<string, unknown>;
+}
+
+export type Permission = "publish" | "history" | "members" | "presence" | "sender";
+
+export interface RoomTokenOptions extends TokenOptions {
+  /** The permissions in addition to `join`. */
+  allow?: readonly Permission[];
+  /** The default is `/`. */
+  namespace?: string;
+}
+
+export interface AnswersOptions {
+  /** Readers consider a producer dead after this many milliseconds without a sign of life. The default is 30,000. */
+  silenceMs?: number;
+  /** Receives the error that has ended a recording or a resumed answer. The default is `console.error`. */
+  onError?: (error: RoomcastError) => unknown;
+}
+
+export interface Recording<Chunk> {
+  /** The chunks, for the response. Cancelling this stream does not stop the answer. */
+  readonly stream: ReadableStream<Chunk>;
+  /** Resolves after the answer has ended, and never rejects. A serverless function must pass it to `waitUntil`. */
+  readonly done: Promise<void>;
+}
+
+/** The last chunk of an answer that cannot be completed. The AI SDK reports it as the chat's error. */
+export interface ErrorChunk {
+  type: "error";
+  /** Begins with `answer_expired`, `answer_abandoned`, `answer_failed` or `answer_unavailable`, and a colon. */
+  errorText: string;
+}

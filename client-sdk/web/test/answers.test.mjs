@@ -1,0 +1,184 @@
+// Resumable answers, with the AI SDK's mock model and its `useChat`.
+import assert from "node:assert/strict";
+import { after, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { useChat } from "@ai-sdk/react";
+import { Answers, ServerClient } from "@roomcast/client/server";
+import { createUIMessageStreamResponse, DefaultChatTransport, streamText } from "ai";
+import { MockLanguageModelV3 } from "ai/test";
+import { JSDOM } from "jsdom";
+import { createElement } from "react";
+import { becomes, concurrently, POLICY, range, serially, unique, until } from "./fixture.mjs";
+import { startCluster } from "./support/cluster.mjs";
+
+const cluster = await startCluster({ policy: POLICY, members: 3, flags: ["--groups", "1", "--retention-by-namespace", "/brief=2s/2s"] });
+after(cluster.stop);
+
+const { window } = new JSDOM();
+for (const name of ["window", "document", "navigator"]) globalThis[name] ??= window[name];
+const { createRoot } = await import("react-dom/client");
+
+const connect = (options) => new ServerClient({ url: cluster.nodes.map(({ api }) => `http://${api}`), token: cluster.apiToken, namespace: "/answers", ...options });
+const words = (from, to) => range(from, to).map((number) => `wörd${number} `);
+const delta = (text) => ({ type: "text-delta", id: "t", delta: text });
+
+/** Returns a stream, and the controller that feeds it. */
+function source() {
+  let controller;
+  return [new ReadableStream({ start: (started) => (controller = started) }), controller];
+}
+
+async function readAll(stream) {
+  const chunks = [];
+  for await (const chunk of stream) chunks.push(chunk);
+  return chunks;
+}
+
+/** The two routes of the manual, as a `fetch`. Each request has a new client, like a serverless function. The test writes the answer. */
+function application(options) {
+  const [stream, model] = source();
+  const usage = { inputTokens: { total: 1 }, outputTokens: { total: 1 } };
+  model.enqueue({ type: "text-start", id: "t" });
+  return {
+    say: (texts) => texts.forEach((text) => model.enqueue(delta(text))),
+    finish() {
+      for (const chunk of [{ type: "text-end", id: "t" }, { type: "finish", finishReason: { unified: "stop" }, usage }]) model.enqueue(chunk);
+      model.close();
+    },
+    async fetch(url, { method, body }) {
+      const answers = new Answers(connect(options), options);
+      if (method === "POST") {
+        const result = streamText({ model: new MockLanguageModelV3({ doStream: { stream } }), prompt: "a question" });
+        return createUIMessageStreamResponse({ stream: answers.record(JSON.parse(body).id, result.toUIMessageStream()).stream });
+      }
+      const resumed = await answers.resume(url.split("/").at(-2));
+      return resumed ? createUIMessageStreamResponse({ stream: resumed }) : new Response(null, { status: 204 });
+    },
+  };
+}
+
+/** Opens a page with `useChat`. */
+function openTab(t, { fetch }, id, resume) {
+  const transport = new DefaultChatTransport({ fetch });
+  const root = createRoot(document.createElement("div"));
+  const tab = { close: () => root.unmount(), text: () => tab.chat?.messages.find(({ role }) => role === "assistant")?.parts.map(({ text = "" }) => text).join("") };
+  function Chat() {
+    tab.chat = useChat({ id, transport, resume });
+    return null;
+  }
+  root.render(createElement(Chat));
+  t.after(tab.close);
+  return tab;
+}
+
+/** Asks a question in a new tab, and waits until the first words are recorded. */
+async function ask(t, app, id, namespace = "/answers") {
+  const tab = openTab(t, app, id, false);
+  void (await until(() => tab.chat)).sendMessage({ text: "a question" });
+  app.say(words(0, 100));
+  await until(async () => JSON.stringify(await connect({ namespace }).history(`answer:${id}`)).includes("wörd99"));
+  return tab;
+}
+
+serially("useChat", () => {
+  it("continues an answer exactly after a reload, in a second tab and through killed nodes", async (t) => {
+    const [app, id] = [application(), unique("chat")];
+    const first = await ask(t, app, id);
+    const second = openTab(t, app, id, true);
+    await first.chat.stop();
+    first.close();
+    const tabs = [second, openTab(t, app, id, true)];
+    for (const [index, node] of cluster.nodes.entries()) {
+      await becomes(() => tabs.map((tab) => tab.text()), Array(2).fill(words(0, 100 * (index + 1)).join("")));
+      await node.kill();
+      app.say(words(100 * (index + 1), 100 * (index + 2)));
+      await node.start();
+    }
+    app.finish();
+    await becomes(() => tabs.map((tab) => [tab.chat.status, tab.text()]), Array(2).fill(["ready", words(0, 400).join("")]));
+    await until(async () => (await app.fetch(`/api/chat/${id}/stream`, {})).status === 204);
+  });
+
+  it("reports an expired beginning, while the first tab gets the whole answer", async (t) => {
+    const [app, id] = [application({ namespace: "/brief", silenceMs: 1500 }), unique("chat")];
+    const first = await ask(t, app, id, "/brief");
+    await until(async () => !JSON.stringify(await connect({ namespace: "/brief" }).history(`answer:${id}`)).includes("wörd"));
+    const late = openTab(t, app, id, true);
+    assert.match((await until(() => late.chat?.error)).message, /^answer_expired: /);
+    app.finish();
+    await becomes(() => [first.chat.status, first.text()], ["ready", words(0, 100).join("")]);
+  });
+});
+
+concurrently("an answer", () => {
+  it("outlasts a pause of the model, and ends with an error after its producer has died", async () => {
+    let isDead = false;
+    const [[chunks, model], id, errors] = [source(), unique("chat"), []];
+    const mortal = connect({ fetch: (url, init) => (isDead ? Promise.resolve(new Response(null, { status: 400 })) : fetch(url, init)) });
+    const { stream, done } = new Answers(mortal, { silenceMs: 1500, onError: ({ code }) => errors.push(code) }).record(id, chunks);
+    const reader = (await until(() => new Answers(connect(), { silenceMs: 5000 }).resume(id))).getReader();
+    const next = reader.read();
+    await sleep(6000);
+    model.enqueue(delta("late"));
+    assert.deepEqual((await next).value, delta("late"));
+    isDead = true;
+    assert.match((await reader.read()).value.errorText, /^answer_abandoned: /);
+    model.close();
+    await done;
+    assert.deepEqual([await readAll(stream), errors], [[delta("late")], ["invalid"]]);
+  });
+
+  it("survives repeated parts, large chunks and a failure of the model", async () => {
+    const twice = async (url, init) => {
+      if (init.body) await (await fetch(url, init)).text();
+      return fetch(url, init);
+    };
+    const [answers, id, [chunks, model]] = [new Answers(connect({ fetch: twice })), unique("chat"), source()];
+    const sent = [{ type: "file", url: "😀".repeat(600_000) }, { type: "data-x", data: { _placeholder: true, num: 0 } }];
+    sent.forEach((chunk) => model.enqueue(chunk));
+    const { stream, done } = answers.record(id, chunks);
+    const direct = stream.getReader();
+    for (const chunk of sent) assert.equal((await direct.read()).value, chunk);
+    model.error(new Error("a secret"));
+    await done;
+    const failure = { type: "error", errorText: "answer_failed: the answer has ended with an error" };
+    assert.deepEqual(await readAll(await answers.resume(id, { includeFinished: true })), [...sent, failure]);
+  });
+
+  it("merges only the deltas of one part, and replaces the chat's earlier answer", async () => {
+    const [answers, id] = [new Answers(connect()), unique("chat")];
+    const input = (text) => ({ type: "tool-input-delta", toolCallId: "c", inputTextDelta: text });
+    const others = [{ ...delta("c"), id: "other" }, { ...delta("d"), providerMetadata: {} }, { ...delta("e"), type: "reasoning-delta" }];
+    assert.equal(await answers.resume(id, { includeFinished: true }), null);
+    for (const chunks of [[delta("earlier")], [delta("a"), delta("b"), ...others, input("{"), input("}")]]) await answers.record(id, ReadableStream.from(chunks)).done;
+    assert.deepEqual(await readAll(await answers.resume(id, { includeFinished: true })), [delta("ab"), ...others, input("{}")]);
+  });
+});
+
+serially("500 answers of 50 tokens per second", () => {
+  it("cause at most four events per second each, and one key each", async () => {
+    let [events, keys] = [0, 0];
+    const counting = (url, init) => {
+      for (const { key } of JSON.parse(init.body ?? "{}").publishes ?? []) [events, keys] = [events + 1, keys + !!key];
+      return fetch(url, init);
+    };
+    const answers = new Answers(connect({ fetch: counting }), { onError: assert.ifError });
+    const [began, prefix] = [performance.now(), unique("many")];
+    const running = range(0, 500).map((number) => {
+      const [chunks, model] = source();
+      const { stream, done } = answers.record(`${prefix}-${number}`, chunks);
+      void stream.cancel();
+      return { model, done };
+    });
+    for (const word of words(0, 150)) {
+      for (const { model } of running) model.enqueue(delta(word));
+      await sleep(20);
+    }
+    await Promise.all(running.map(({ model, done }) => model.close() ?? done));
+    assert.ok(events <= 500 * (2 + (performance.now() - began) / 250) && keys < 1000, `${events} events, ${keys} keys`);
+    for (const number of [0, 250, 499]) {
+      const chunks = await readAll(await answers.resume(`${prefix}-${number}`, { includeFinished: true }));
+      assert.equal(chunks.map((chunk) => chunk.delta).join(""), words(0, 150).join(""));
+    }
+  });
+});
