@@ -37,8 +37,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   const scope = new Scope(connection.scope);
   const queue: (Entry | Backlog)[] = [];
   const { gaps } = progress;
-  /** The handlers of the subscription's previous feed. */
-  let previous = progress.delivery;
+  let hasDrained = false;
   let isPersisted = false;
   let isDraining = false;
   let setReady = ignore;
@@ -112,8 +111,9 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   /** Does not yield while the handler is synchronous, so that a burst of events cannot fill the queue. */
   async function drain(): Promise<void> {
     isDraining = true;
-    if (previous) await previous;
-    previous = undefined;
+    // A handler of the subscription's previous feed may still be running.
+    if (!hasDrained && progress.delivery) await progress.delivery;
+    hasDrained = true;
     for (let item; (item = queue.shift()); ) {
       const pending = "through" in item ? catchUp(item.through) : handle(item);
       if (pending) await pending;

@@ -48,9 +48,10 @@ export class Progress {
     let passed: string | undefined;
     for (const room of rooms) {
       const known = this.#offsets.get(room);
-      if (!this.#offsets.has(room) || (known && known !== passed && isAfter(known, offset))) continue;
+      if (known && known !== passed && isAfter(known, offset)) continue;
       passed = known;
-      this.#offsets.set(room, offset);
+      // A room can be removed during its event's handler, and still needs that position.
+      if (this.#offsets.has(room)) this.#offsets.set(room, offset);
       if (savesAll || changed === rooms || changed.includes(room)) this.#stored?.save(room, offset);
     }
   }

@@ -65,7 +65,7 @@ export function useSubscription<Events, Data, Status>(
   });
   useEffect(() => {
     Object.assign(latest, { options, key });
-    if (rooms?.length) void latest.subscription?.setRooms(rooms);
+    if (rooms?.length) latest.subscription?.setRooms(rooms);
   }, [latest, key]);
   useEffect(() => {
     if (!rooms?.length) return undefined;

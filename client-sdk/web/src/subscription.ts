@@ -14,6 +14,7 @@ export function openSubscription(gate: Gate, rooms: Rooms, options: SubscribeOpt
   let progress: Progress;
   let isUnsubscribed = false;
   let current = start(roomList(rooms));
+  let ready = whenReady();
 
   function start(names: string[]) {
     const scope = new Scope();
@@ -39,28 +40,29 @@ export function openSubscription(gate: Gate, rooms: Rooms, options: SubscribeOpt
   /** Waits for the latest list, even if that changes meanwhile. Nothing needs to await the result. */
   function whenReady(): Promise<void> {
     const awaited = current;
-    const ready = awaited.opened.then((feed) => feed.ready).catch((error: unknown) => {
+    const result = awaited.opened.then((feed) => feed.ready).catch((error: unknown) => {
       if (awaited === current) throw error;
       return whenReady();
     });
-    ready.catch(ignore);
-    return ready;
+    result.catch(ignore);
+    return result;
   }
 
   return {
-    ready: whenReady(),
+    get ready() {
+      return ready;
+    },
     async loadOlder(count) {
       const { events, more, complete } = await (await current.opened).loadOlder(count);
       return { events, more, complete };
     },
     setRooms(next) {
       const [names, previous] = [roomList(next), current];
-      if (!isUnsubscribed && (previous.scope.reason || previous.key !== JSON.stringify(names))) {
-        // In this order, the session does not leave the rooms that remain.
-        current = start(names);
-        previous.scope.end();
-      }
-      return whenReady();
+      if (isUnsubscribed || (!previous.scope.reason && previous.key === JSON.stringify(names))) return;
+      // In this order, the session does not leave the rooms that remain.
+      current = start(names);
+      previous.scope.end();
+      ready = whenReady();
     },
     unsubscribe() {
       isUnsubscribed = true;

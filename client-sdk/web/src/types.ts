@@ -140,10 +140,10 @@ export interface Subscription<Events = AnyEvents, Data = unknown> {
    */
   readonly loadOlder: (count?: number) => Promise<Page<Events, Data>>;
   /**
-   * Changes the rooms, also after an error. The rooms that remain miss no event, and a new room starts like a new subscription.
-   * The result resolves like `ready`.
+   * Changes the rooms, and replaces `ready`. The rooms that remain continue from their history, and a new room starts like a new
+   * subscription. It also restarts a subscription that an error or the client's `close` has ended. The list cannot be empty.
    */
-  readonly setRooms: (rooms: Rooms) => Promise<void>;
+  readonly setRooms: (rooms: Rooms) => void;
   readonly unsubscribe: () => void;
 }
 

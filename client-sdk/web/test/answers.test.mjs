@@ -145,6 +145,18 @@ concurrently("an answer", () => {
     assert.deepEqual(await readAll(await answers.resume(id, { includeFinished: true })), [...sent, failure]);
   });
 
+  it("is found although an earlier answer of its chat continues", async () => {
+    const [answers, id, [earlier, model]] = [new Answers(connect()), unique("chat"), source()];
+    const { stream, done } = answers.record(id, earlier);
+    await stream.cancel();
+    await (await until(() => answers.resume(id))).cancel();
+    await answers.record(id, ReadableStream.from([delta("newer")])).done;
+    model.enqueue(delta("x".repeat(1_000_000)));
+    model.close();
+    await done;
+    assert.deepEqual([await answers.resume(id), await readAll(await answers.resume(id, { includeFinished: true }))], [null, [delta("newer")]]);
+  });
+
   it("merges only the deltas of one part, and replaces the chat's earlier answer", async () => {
     const [answers, id] = [new Answers(connect()), unique("chat")];
     const input = (text) => ({ type: "tool-input-delta", toolCallId: "c", inputTextDelta: text });
@@ -175,7 +187,7 @@ serially("500 answers of 50 tokens per second", () => {
       await sleep(20);
     }
     await Promise.all(running.map(({ model, done }) => model.close() ?? done));
-    assert.ok(events <= 500 * (2 + (performance.now() - began) / 250) && keys < 1000, `${events} events, ${keys} keys`);
+    assert.ok(events <= 500 * (3 + (performance.now() - began) / 250) && keys < 1000, `${events} events, ${keys} keys`);
     for (const number of [0, 250, 499]) {
       const chunks = await readAll(await answers.resume(`${prefix}-${number}`, { includeFinished: true }));
       assert.equal(chunks.map((chunk) => chunk.delta).join(""), words(0, 150).join(""));

@@ -14,7 +14,7 @@ concurrently("a changed list of rooms", () => {
       await fill(kept, [1]);
       await fill(removed, ["removed"]);
       await cluster.publish([kept, added], "n", "both");
-      void seen.setRooms([kept, added]);
+      seen.setRooms([kept, added]);
     });
     await fill(added, [2]);
     await becomes(() => seen.log.filter((data) => data !== "last"), [1, "both", 2]);
@@ -32,12 +32,29 @@ concurrently("a changed list of rooms", () => {
     const seen = await follow(client, kept, { onEvent });
     await fill(kept, [1, 2]);
     await until(() => running);
-    const changed = seen.setRooms([kept, added]);
+    seen.setRooms([kept, added]);
     await client.publish(added, "n", 3);
     assert.deepEqual(seen.log, [1]);
     open();
-    await changed;
+    await seen.ready;
     await becomes(() => seen.log, [1, 2, 3]);
+  });
+
+  it("repeats no event if a handler changes it", async (t) => {
+    const [{ client }, kept] = [await user(t), unique()];
+    const seen = await follow(client, kept, { onEvent: async () => await seen.setRooms([kept, unique()]) ?? client.publish(unique(), "n") });
+    await fill(kept, [1, 2]);
+    await becomes(() => seen.log, [1, 2]);
+  });
+
+  it("stores the position of a room that is removed during its handler", async (t) => {
+    const [{ client }, kept, removed] = [await user(t, { storage: memoryStorage() }), unique(), unique()];
+    const seen = await follow(client, [kept, removed], { persist: "unread", onEvent: ({ data }) => data === 1 && seen.setRooms(kept) });
+    await fill(removed, [1, 2]);
+    await until(() => seen.log.length);
+    seen.setRooms([kept, removed]);
+    await seen.ready;
+    assert.deepEqual(seen.log, [1, 2]);
   });
 
   it("continues after the removal from one room has ended the subscription", async (t) => {
@@ -46,14 +63,16 @@ concurrently("a changed list of rooms", () => {
     await cluster.api("sockets-leave", { rooms: [kept], leave: [removed] });
     await becomes(() => codesOf(seen), ["removed"]);
     await fill(kept, [1]);
-    await seen.setRooms(kept);
+    seen.setRooms(kept);
+    await seen.ready;
     assert.deepEqual(seen.log, [1]);
   });
 
   it("is a gap in a remaining room without the permission history", async (t) => {
     const [{ client }, kept] = [await user(t), unique("live:")];
     const seen = await follow(client, kept);
-    await seen.setRooms([kept, unique("live:")]);
+    seen.setRooms([kept, unique("live:")]);
+    await seen.ready;
     assert.deepEqual(seen.gaps, [{ rooms: [kept] }]);
   });
 
@@ -61,7 +80,7 @@ concurrently("a changed list of rooms", () => {
     const ada = await user(t);
     const seen = await follow(ada.client, unique());
     seen.unsubscribe();
-    await seen.setRooms(unique());
+    seen.setRooms(unique());
     await ada.client.publish(unique(), "n");
     assert.deepEqual(ada.sent("join"), []);
   });

@@ -61,13 +61,15 @@ export function record(client, rooms, options = {}) {
       return options[name]?.(value);
     },
   });
-  return Object.assign(seen, client.subscribe(rooms, {
+  const subscription = client.subscribe(rooms, {
     ...options,
     ...handler("onEvent", seen.events, ({ data }) => data),
     ...handler("onGap", seen.gaps, () => "gap"),
     ...handler("onSignal", seen.signals),
     ...handler("onError", seen.errors),
-  }));
+  });
+  // `ready` is a getter.
+  return Object.defineProperties(seen, Object.getOwnPropertyDescriptors(subscription));
 }
 
 export async function follow(client, rooms, options) {

@@ -146,6 +146,7 @@ concurrently("a server client", () => {
     const server = open();
     for (const rooms of [[], "", undefined, [null]]) await failsWith(server.publish(rooms, "n"), "invalid");
     for (const data of [1n, new Blob([])]) await failsWith(server.publish("a", "n", data), "invalid");
+    for (const call of [["a", undefined], ["a", "n", 1, { except: [undefined] }], ["a", "n", 1, { key: {} }]]) await failsWith(server.publish(...call), "invalid");
     for (const wrong of [() => server.of(undefined), () => open({ url: "127.0.0.1:4001" }), () => open({ url: [] }), () => open({ token: "app all x" })]) {
       assert.throws(wrong, { code: "invalid" });
     }

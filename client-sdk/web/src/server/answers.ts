@@ -2,6 +2,7 @@
 //
 // The answers of one chat share a room. An answer begins with an empty event, whose ID its parts name. The parts' texts together
 // have one chunk per line. A part has a number instead of an idempotency key, because a cluster remembers too few keys for this rate.
+// A second room is an index of beginnings and ends, which the parts of an earlier, unfinished answer would otherwise bury.
 
 import { checkCount, guard, hasCode, type Report, RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
@@ -18,7 +19,7 @@ const PART_LENGTH_MAX = 100_000;
 const SILENCE_MS = 30_000;
 /** A quiet producer sends this many empty parts within the readers' `silenceMs`. */
 const HEARTBEATS = 6;
-/** The newest events that are searched for the latest answer. A delayed retry can put an old part after new ones. */
+/** The newest events of the index that are searched for the latest answer. Earlier answers can end after it has begun. */
 const LOOKBACK_EVENTS = 8;
 
 interface Part {
@@ -32,8 +33,8 @@ type Store = ServerClient<{ start: undefined; part: Part }>;
 
 const errorChunk = (code: string, message: string): ErrorChunk => ({ type: "error", errorText: `answer_${code}: ${message}` });
 
-function roomOf(chatId: string): string {
-  if (chatId && typeof chatId === "string") return `answer:${chatId}`;
+function roomsOf(chatId: string): [parts: string, index: string] {
+  if (chatId && typeof chatId === "string") return [`answer:${chatId}`, `answers:${chatId}`];
   throw new RoomcastError("invalid", "chatId must be a text that is not empty");
 }
 
@@ -68,20 +69,27 @@ export class Answers {
 
   /** Records a chat's next answer. The returned stream never waits for Roomcast, and a failed recording does not affect it. */
   record<Chunk>(chatId: string, chunks: ReadableStream<Chunk>): Recording<Chunk> {
-    const room = roomOf(chatId);
-    const [stream, recorded] = chunks.tee();
+    const rooms = roomsOf(chatId);
+    const reader = chunks.getReader();
+    let response: ReadableStreamDefaultController<Chunk> | undefined;
+    const stream = new ReadableStream<Chunk>({ start: (controller) => (response = controller), cancel: () => (response = undefined) });
     let pending: unknown[] | undefined = [];
     const ended = new AbortController();
     const reading = (async () => {
       try {
-        for (let reader = recorded.getReader(), read; !(read = await reader.read()).done; ) pending?.push(read.value);
-      } catch {
-        // The response's stream has the error itself, which may not be fit for users.
+        for (let read; !(read = await reader.read()).done; ) {
+          response?.enqueue(read.value);
+          pending?.push(read.value);
+        }
+        response?.close();
+      } catch (error) {
+        response?.error(error);
+        // The error may not be fit for users.
         pending?.push(errorChunk("failed", "the answer has ended with an error"));
       }
       ended.abort();
     })();
-    const writing = this.#write(room, pending, ended.signal).catch((cause: unknown) => {
+    const writing = this.#write(rooms, pending, ended.signal).catch((cause: unknown) => {
       pending = undefined;
       this.#report(cause instanceof RoomcastError ? cause : new RoomcastError("invalid", "a chunk cannot be written as JSON", cause));
     });
@@ -93,8 +101,10 @@ export class Answers {
    * finished answer that is still retained. Set that if the page may lack the answer, because it has ended after the page loaded.
    */
   async resume<Chunk = never>(chatId: string, { includeFinished = false } = {}): Promise<ReadableStream<Chunk | ErrorChunk> | null> {
-    const room = roomOf(chatId);
-    const { events } = await this.#store.history(room, { last: LOOKBACK_EVENTS });
+    const [room, index] = roomsOf(chatId);
+    // A long answer can outlast its first event, and only its parts then name it.
+    const pages = await Promise.all([this.#store.history(index, { last: LOOKBACK_EVENTS }), this.#store.history(room, { last: 1 })]);
+    const events = pages.flatMap((page) => page.events);
     const start = events.map((event) => (event.name === "part" ? event.data.start : event.id)).sort(compare).pop();
     if (!start || (!includeFinished && events.some(({ data }) => data?.start === start && data.isLast))) return null;
     const cancelled = new AbortController();
@@ -114,19 +124,18 @@ export class Answers {
   }
 
   /** Publishes the chunks that arrive in `pending`, until the answer has ended. */
-  async #write(room: string, pending: unknown[], ended: AbortSignal): Promise<void> {
-    const { id: start } = await this.#store.publish(room, "start");
-    let text = "";
-    for (let number = 0, sentAt = performance.now(); ; ) {
+  async #write([room, index]: [string, string], pending: unknown[], ended: AbortSignal): Promise<void> {
+    const { id: start } = await this.#store.publish(index, "start");
+    let number = 0;
+    for (let text = "", sentAt = performance.now(); text || pending.length || !ended.aborted; ) {
       if (!text) await sleep(PART_EVERY_MS, ended);
       text += toLines(pending.splice(0));
-      const isLast = ended.aborted && text.length <= PART_LENGTH_MAX;
-      if (!text && !isLast && performance.now() - sentAt < this.#silenceMs / HEARTBEATS) continue;
-      await this.#store.publish(room, "part", { start, number: number++, text: text.slice(0, PART_LENGTH_MAX), ...(isLast && { isLast }) }, { key: null });
-      if (isLast) return;
+      if (!text && performance.now() - sentAt < this.#silenceMs / HEARTBEATS) continue;
+      await this.#store.publish(room, "part", { start, number: number++, text: text.slice(0, PART_LENGTH_MAX) }, { key: null });
       text = text.slice(PART_LENGTH_MAX);
       sentAt = performance.now();
     }
+    await this.#store.publish([room, index], "part", { start, number, text: "", isLast: true }, { key: null });
   }
 
   async *#read(room: string, start: string, cancelled: AbortSignal): AsyncGenerator<unknown, void> {

@@ -59,7 +59,9 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
     ...[data, { key, except } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions]>
   ): Promise<{ id: string }> {
     const namespace = this.#namespace;
-    const json = encode({ namespace, rooms: roomList(rooms), except, event: name, key: key === null ? key : key || randomKey() }, data);
+    // The API rejects a whole batch for a field of the wrong type.
+    if (typeof name !== "string" || typeof (key ?? "") !== "string") throw new RoomcastError("invalid", "the event's name and key must be texts");
+    const json = encode({ namespace, rooms: roomList(rooms), except: except?.length ? roomList(except) : [], event: name, key: key === null ? key : key || randomKey() }, data);
     return { id: await this.#batches.publish(namespace, json) };
   }
 

@@ -167,6 +167,7 @@ export async function readJson<Reply>(response: Response, url: string): Promise<
   }
   if (response.ok && body?.ok) return body as Reply;
   if (body?.ok === false && body.error?.code) throw new Failure(body.error);
-  const code = status >= 500 || status === 408 ? "unknown_outcome" : status === 429 ? "overloaded" : status === 413 ? "too_large" : "invalid";
+  if ([413, 414, 431].includes(status)) throw new Failure({ code: "too_large", message: `the request or its list of rooms is too large for ${url}` });
+  const code = status >= 500 || status === 408 ? "unknown_outcome" : status === 429 ? "overloaded" : "invalid";
   throw new Failure({ code, message: `${url} has responded with HTTP ${status}, but not as Roomcast's API does; expected: the API port of a node` });
 }

@@ -29,7 +29,7 @@ export interface HistoryOptions {
   after?: string;
   /** Reads backward from the ID of an event, or from a page's `next`. */
   before?: string;
-  /** Selects this many of the newest events. */
+  /** Starts at this many of the newest events. To scroll back from there, pass the first event's ID as `before`. */
   last?: number;
   /** The default and the maximum are 500. A page of large events has fewer. */
   limit?: number;
@@ -42,7 +42,7 @@ export interface HistoryPage<Events = AnyEvents, Data = unknown> {
   readonly more: boolean;
   /** It is false if requested events are no longer retained. */
   readonly complete: boolean;
-  /** The `after` or `before` of the next page. After the last forward page, `follow` continues here. */
+  /** The `after` of the next page or of `follow`. If this page was read with `before`, it is the next `before`. */
   readonly next: string;
 }
 

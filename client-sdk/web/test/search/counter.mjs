@@ -19,12 +19,13 @@ export class Counter {
     run.log(`the counter of ${name} has ${rooms}`);
     run.count("changed lists of rooms", +!!this.#subscription);
     this.tracks = tracks;
-    const ready = this.#subscription?.setRooms(rooms) ?? (this.#subscription = client.subscribe(rooms, {
+    this.#subscription?.setRooms(rooms);
+    this.#subscription ??= client.subscribe(rooms, {
       persist: run.program.persistsCounter ? "counter" : undefined,
       onEvent: (event) => this.#onEvent(event),
       onGap: (gap) => gap.rooms.forEach((room) => this.#onGap(room)),
-    })).ready;
-    ready.then(() => {
+    });
+    this.#subscription.ready.then(() => {
       if (this.tracks === tracks) for (const track of tracks.values()) track.ready = Math.min(track.ready, run.now());
     }, (error) => this.page.isClosed || run.fail(error));
   }
