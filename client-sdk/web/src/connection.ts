@@ -222,8 +222,9 @@ export class Connection {
       this.log?.(`connecting to ${this.url.split("?")[0]} with ${link.isPolling ? "long-polling" : "WebSocket"}`);
       scope.onEnd((error) => {
         this.log?.(`connection ended: ${error.code} (${error.message})`);
-        // A proxy can stall either transport without an error. A working transport is kept, and long-polling tries to upgrade.
-        if (error.code === "unavailable") this.#prefersPolling = this.link ? link.isPolling : !this.#prefersPolling;
+        // A proxy can stall either transport without an error. The next attempt starts with a transport that has worked, and
+        // never with the one that has failed last. Long-polling tries to upgrade.
+        if (error.code === "unavailable") this.#prefersPolling = this.link ? link.isPolling : !link.isPolling;
         this.link = undefined;
         // Before version 0.4, a recovered session would replay the unreadable packet forever.
         if (error.message === "parse error" && this.session) this.session.pid = null;

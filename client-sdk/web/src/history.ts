@@ -8,6 +8,8 @@ import { compare, type Entry, isAfter } from "./wire.js";
 const PAGE_EVENTS_MAX = 500;
 /** Three lost links reduce the largest page to one event. */
 const PAGE_DIVISOR = 8;
+/** If events keep expiring during this many backward reads, the last one reports a possible hole. */
+const READS_MAX = 4;
 
 export interface HistoryPage {
   events: Entry[];
@@ -83,6 +85,25 @@ export async function readBackward(
   before: string,
   count: number,
 ): Promise<HistoryPage & { holes: string[] }> {
+  let suspects: string[] = [];
+  for (let attempt = 1, previous: string | undefined; ; attempt++) {
+    const { incomplete, holes, ...page } = await readPages(membership, scope, rooms, before, count);
+    const after = page.events[0]?.offset;
+    // A room's last page does not say whether its dropped events all precede the result.
+    if (after !== previous) {
+      const lacksLater = async (room: string) => (after && !(await readPage(membership, scope, room, { after }, 1)).complete ? [room] : []);
+      suspects = (await Promise.all([...incomplete].map(lacksLater))).flat();
+    }
+    // The listed events themselves may have expired since. The next read then starts with another one.
+    if (!suspects.length || after === previous || attempt === READS_MAX) {
+      return { ...page, complete: !incomplete.size && !holes.size, holes: [...new Set([...holes, ...suspects])].sort() };
+    }
+    previous = after;
+  }
+}
+
+/** Also returns the rooms whose last page is `incomplete`, and those with `holes` in other pages. */
+async function readPages(membership: Membership, scope: Scope, rooms: string[], before: string, count: number) {
   const result = { events: [] as Entry[], more: true, offset: before };
   const incomplete = new Set<string>();
   const holes = new Set<string>();
@@ -100,9 +121,5 @@ export async function readBackward(
     result.offset = (isCut ? undefined : floor) ?? taken[0]?.offset ?? result.offset;
   }
   growPages(membership);
-  // A room's last page does not say whether its dropped events all precede the result.
-  const after = result.events[0]?.offset;
-  const findHole = async (room: string) => (await readPage(membership, scope, room, { after }, 1)).complete || holes.add(room);
-  if (after) await Promise.all([...incomplete].map(findHole));
-  return { ...result, complete: !incomplete.size && !holes.size, holes: [...holes].sort() };
+  return { ...result, incomplete, holes };
 }

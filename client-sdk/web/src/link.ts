@@ -53,6 +53,8 @@ export class Link {
     // `socket.io-client` has no option for these limits. Other parsers have no `opts`.
     Object.assign((socket.io as unknown as { decoder?: { opts?: object } }).decoder?.opts ?? {}, PARSER_LIMITS);
     socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
+    // The socket would wait for its timeout if the transport closes before the handshake.
+    socket.io.engine.once("close", (reason) => queueMicrotask(() => lose(reason)));
     socket.onAny((name: string, ...args: unknown[]) => {
       this.#isSilent = false;
       hasSession = true;

@@ -77,7 +77,7 @@ serially("a gap", () => {
       const before = reader.sent("history").length;
       const state = (await open(last)).get();
       assert.deepEqual([dataOf(state), state.gap], [retained.slice(-last), { rooms: [room] }]);
-      assert.ok(reader.sent("history").length <= before + 2);
+      assert.ok(reader.sent("history").length <= before + 3);
     }
     const store = await open(retained.length - consecutive);
     assert.equal(store.get().gap, undefined);

@@ -21,10 +21,12 @@ concurrently("a client behind a proxy", () => {
       const ada = await plainUser(t, { debug: (line) => log.push(line) });
       ada.proxy.webSocketFault = fault;
       const seen = await follow(ada.client, room);
+      assert.doesNotMatch(log.join(), /does not respond|timeout/);
       log.length = 0;
-      await ada.offline(() => fill(room, [1]));
+      const attempts = () => log.filter((line) => line.includes("connecting"));
+      await ada.offline(() => Promise.all([fill(room, [1]), until(() => attempts().length > 2)]));
       await becomes(() => seen.log, [1]);
-      assert.match(log.find((line) => line.includes("connecting")), /long-polling/);
+      assert.doesNotMatch(attempts().join(), /WebSocket/);
     });
   }
 });
