@@ -86,6 +86,9 @@ pub(crate) struct RaftGroup {
     pub(crate) partial_snapshot: PartialSnapshot,
     /// The snapshots that this node is sending.
     transfers: Arc<OutgoingSnapshots>,
+    /// The highest purge that this node has requested as the leader; 0 after its next purge as a
+    /// follower.
+    purge_as_leader: AtomicU64,
 }
 
 pub(crate) fn start_error(group: GroupId, error: &dyn Display) -> StartError {
@@ -131,10 +134,8 @@ impl RaftGroup {
         let lagging_disks = network.lagging_disks.clone();
         let (raft_config, strand) = (raft_config(&config.timings)?, Strand::default());
         let end = log.end().1.map_or(0, |last| last.index);
-        let replayed = || {
-            let applied = divergence.applied.load(Ordering::Relaxed);
-            format!("group {id} to replay its log: entry {applied} of {end}")
-        };
+        let applied = || divergence.applied.load(Ordering::Relaxed);
+        let replayed = || format!("group {id} to replay its log: entry {} of {end}", applied());
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
         let raft = progress::with_progress(&peers.waits, replayed, strand.scope(raft)).await;
         let raft = raft.map_err(|e| failed(&e))?;
@@ -159,6 +160,7 @@ impl RaftGroup {
             snapshots,
             applied_watch,
             transfers,
+            purge_as_leader: AtomicU64::new(0),
             log,
             applied: divergence.applied.clone(),
             divergence,
@@ -368,6 +370,7 @@ impl RaftGroup {
     pub(crate) async fn purge(&self, upto: u64) -> Result<(), SnapshotError> {
         // A former leader has no targets.
         let targets = self.raft.metrics().borrow_watched().replication.clone();
+        let is_leader = targets.is_some();
         let targets = targets
             .filter(|_| self.wal.space() == Space::Enough)
             .unwrap_or_default();
@@ -375,8 +378,23 @@ impl RaftGroup {
         let is_damaged = |index| self.log.unreadable.contains(index);
         self.transfers.forget_blocked(is_damaged);
         let upto = self.transfers.hold(upto, &self.matched());
+        let upto = self.past_postponed_purge(upto, is_leader);
         let purge = self.raft.trigger().purge_log(upto).await;
         purge.map_err(|_| SnapshotError::Stopped)
+    }
+
+    /// A leader postpones a purge while it replicates those entries. If it then loses its
+    /// leadership, openraft neither completes that purge nor accepts its index again. A higher one
+    /// is accepted, and is lowered to that of the snapshot.
+    fn past_postponed_purge(&self, upto: u64, is_leader: bool) -> u64 {
+        if is_leader {
+            self.purge_as_leader.fetch_max(upto, Ordering::Relaxed);
+            return upto;
+        }
+        match self.purge_as_leader.swap(0, Ordering::Relaxed) {
+            0 => upto,
+            postponed => upto.max(postponed.saturating_add(1)),
+        }
     }
 
     /// Starts to replace the newest snapshot if it is damaged. The state in memory is intact.

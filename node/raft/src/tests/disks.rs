@@ -79,6 +79,29 @@ async fn a_pause_of_all_disks_with_a_purge_costs_the_leader_no_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_purge_that_waits_for_a_follower_happens_after_the_leader_has_changed() {
+    let mut cluster = Cluster::with_long_timeouts(3).await;
+    let leader = cluster.lasting_leader(0).await;
+    let recover = hang_disk(&cluster, (leader + 1) % 3).await;
+    cluster.propose(0, "never flushed").await;
+    let node = cluster.node(leader);
+    until("the leader applies", || node.states[0].count() == 1).await;
+    let index = node.consensus.snapshot(0).await.unwrap();
+    node.consensus.purge(0, index).await.unwrap();
+    cluster.transfer_leader(0, (leader + 2) % 3).await;
+    let (consensus, successor) = (&node.consensus, cluster.specs[(leader + 2) % 3].id);
+    until("it follows", || {
+        consensus.status(0).leader == Some(successor)
+    })
+    .await;
+
+    consensus.purge(0, index).await.unwrap();
+    until("the log is purged", || consensus.status(0).first > index).await;
+    drop(recover);
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_restart_reads_large_entries_one_page_at_a_time() {
     let mut cluster = Cluster::running(1).await;
     for letter in ["a", "b", "c", "d", "e"] {
