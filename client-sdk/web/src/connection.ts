@@ -199,9 +199,13 @@ export class Connection {
     }
   }
 
+  /** The URL for messages. Its query can have a secret. */
+  get #address(): string | undefined {
+    return this.url.split("?")[0];
+  }
+
   #reportAddress(cause: RoomcastError): void {
-    // A query can have a secret.
-    const problem = `cannot connect to ${this.url.split("?")[0]}: ${cause.message}`;
+    const problem = `cannot connect to ${this.#address}: ${cause.message}`;
     const expected = "expected: the client port of a running node, which allows this page in cors_origins";
     this.report(new RoomcastError("unavailable", `${problem}; ${expected}. The client keeps trying.`, cause));
   }
@@ -219,7 +223,7 @@ export class Connection {
       const sendAuth = (send: (auth: object) => void) => send(this.#withRooms(link, auth));
       const options = { url: this.url, socket: this.options.socket, auth: sendAuth, silenceMs: this.#silenceMs, prefersPolling: this.#prefersPolling };
       const link: Link = new Link(scope, options, (entry) => this.#receive(link, entry));
-      this.log?.(`connecting to ${this.url.split("?")[0]} with ${link.isPolling ? "long-polling" : "WebSocket"}`);
+      this.log?.(`connecting to ${this.#address} with ${link.isPolling ? "long-polling" : "WebSocket"}`);
       scope.onEnd((error) => {
         this.log?.(`connection ended: ${error.code} (${error.message})`);
         // A proxy can stall either transport without an error. The next attempt starts with a transport that has worked, and

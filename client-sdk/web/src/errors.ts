@@ -60,3 +60,7 @@ export function guard(name: string, callback: () => unknown, report: Report): Pr
 export function checkCount(name: string, count: number, min: number): void {
   if (!Number.isInteger(count) || count < min) throw new RoomcastError("invalid", `${name} must be an integer of at least ${min}`);
 }
+
+export function checkText(name: string, text: string): void {
+  if (!text || typeof text !== "string") throw new RoomcastError("invalid", `${name} must be a text that is not empty`);
+}

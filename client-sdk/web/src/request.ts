@@ -2,7 +2,7 @@ import type { Connection } from "./connection.js";
 import { hasCode, RoomcastError } from "./errors.js";
 import { backoff, Scope } from "./scope.js";
 import type { ClientOptions } from "./types.js";
-import { type Failure, snapshot } from "./wire.js";
+import { type Failure, isTemporary, isUncertain, snapshot, type WireError } from "./wire.js";
 
 export const TIMEOUT_MS = 30_000;
 
@@ -19,7 +19,7 @@ export interface RequestOptions<Reply> {
   isCustom?: boolean;
 }
 
-export const toError = ({ code, message }: NonNullable<Failure["error"]>): RoomcastError => new RoomcastError(code, message);
+export const toError = ({ code, message }: WireError): RoomcastError => new RoomcastError(code, message);
 
 /** Runs an action in a scope that ends after the client's `timeout`. */
 export async function withTimeout<Value>(options: ClientOptions, parent: Scope | undefined, action: (scope: Scope) => Promise<Value>): Promise<Value> {
@@ -64,9 +64,9 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
       connection.log?.(`${/^(join|leave|history|presence)$/.test(name) && !isCustom ? `${name} ${String(args[0])}` : name}: ${error?.code ?? "ok"}`);
       if (!error) return reply as Reply;
       failure = toError(error);
-      if (!hasCode(failure, "unknown_outcome", "timeout")) {
+      if (!isUncertain(error)) {
         uncertain--;
-        if (!hasCode(failure, "unavailable", "overloaded", "rate_limited", "namespace_moving")) throw failure;
+        if (!isTemporary(error)) throw failure;
         // `overloaded` can name a limit that only the application can resolve.
         if (!attempt && hasCode(failure, "overloaded")) connection.report(failure);
       }

@@ -36,10 +36,25 @@ export interface Session {
   offset?: string;
 }
 
+/** An error as the server writes it, for clients and in the API. */
+export interface WireError {
+  code: string;
+  message: string;
+  retry_after_ms?: number | null;
+  reason?: string;
+}
+
 export interface Failure {
   ok?: boolean;
-  error?: { code: string; message: string; retry_after_ms?: number };
+  error?: WireError;
 }
+
+/** Whether the request may have been applied. */
+export const isUncertain = ({ code }: WireError): boolean => ["unknown_outcome", "timeout"].includes(code);
+
+/** Whether a retry can succeed. */
+export const isTemporary = (error: WireError): boolean =>
+  isUncertain(error) || ["unavailable", "overloaded", "rate_limited", "namespace_moving"].includes(error.code);
 
 export function toEntry(event: string, args: unknown[]): Entry {
   // A publisher chooses the number of arguments, so only the last object is the metadata.

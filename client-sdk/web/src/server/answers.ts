@@ -4,7 +4,7 @@
 // have one chunk per line. A part has a number instead of an idempotency key, because a cluster remembers too few keys for this rate.
 // A second room is an index of beginnings and ends, which the parts of an earlier, unfinished answer would otherwise bury.
 
-import { checkCount, guard, hasCode, type Report, RoomcastError } from "../errors.js";
+import { checkCount, checkText, guard, hasCode, type Report, RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import { compare } from "../wire.js";
 import type { ServerClient } from "./client.js";
@@ -34,8 +34,8 @@ type Store = ServerClient<{ start: undefined; part: Part }>;
 const errorChunk = (code: string, message: string): ErrorChunk => ({ type: "error", errorText: `answer_${code}: ${message}` });
 
 function roomsOf(chatId: string): [parts: string, index: string] {
-  if (chatId && typeof chatId === "string") return [`answer:${chatId}`, `answers:${chatId}`];
-  throw new RoomcastError("invalid", "chatId must be a text that is not empty");
+  checkText("chatId", chatId);
+  return [`answer:${chatId}`, `answers:${chatId}`];
 }
 
 /** Writes chunks as lines. Consecutive deltas that differ only in their text become one chunk. */

@@ -5,7 +5,8 @@
 
 import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
-import { ATTEMPT_MS, Failure, type Http, type WireError } from "./http.js";
+import type { WireError } from "../wire.js";
+import { ATTEMPT_MS, Failure, type Http } from "./http.js";
 
 /** The API's limit. */
 const BATCH_EVENTS_MAX = 1000;

@@ -2,16 +2,10 @@
 
 import { RoomcastError } from "../errors.js";
 import type { RoomEvent, Sender } from "../types.js";
-import { copyBinary } from "../wire.js";
+import { copyBinary, type Entry, toEvent } from "../wire.js";
 
-export interface WireEvent {
-  offset: string;
-  event: string;
-  args: unknown[];
+export interface WireEvent extends Omit<Entry, "sender"> {
   attachments: string[];
-  at: number;
-  rooms: string[];
-  origin: RoomEvent["origin"];
   sender: Sender | null;
 }
 
@@ -41,10 +35,10 @@ export function encode(fields: object, data: unknown): string {
 }
 
 /** `own` has the rooms that were asked for. */
-export function decode({ offset, event, args, attachments, at, rooms, origin, sender }: WireEvent, own: readonly string[]): RoomEvent {
+export function decode({ args, attachments, sender, ...entry }: WireEvent, own: readonly string[]): RoomEvent {
   const binary = attachments.map((text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0)));
   const restore = (_: string, value: { _placeholder?: unknown; num?: unknown } | null) =>
     (value?._placeholder === true && typeof value.num === "number" && binary[value.num]) || value;
   const values = binary.length ? (JSON.parse(JSON.stringify(args), restore) as unknown[]) : args;
-  return { name: event, data: values[0], args: values, id: offset, at, rooms: rooms.filter((room) => own.includes(room)), origin, sender: sender ?? undefined };
+  return toEvent({ ...entry, args: values, sender: sender ?? undefined }, own);
 }

@@ -1,22 +1,15 @@
 // Calls the HTTP API (docs/reference/http.md), and changes the node after a failure.
 
 import { checkCount, RoomcastError } from "../errors.js";
+import { TIMEOUT_MS } from "../request.js";
 import { backoff } from "../scope.js";
+import { type Failure as FailedReply, isTemporary, isUncertain, type WireError } from "../wire.js";
 import type { ServerOptions } from "./types.js";
 
-const TIMEOUT_MS = 30_000;
 /** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
 export const ATTEMPT_MS = 8000;
 /** The errors of Node.js and Bun for a request that was never sent. */
 const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
-
-/** An error as the API writes it. */
-export interface WireError {
-  code: string;
-  message: string;
-  retry_after_ms?: number | null;
-  reason?: string;
-}
 
 /** The failure of one attempt. */
 export class Failure extends Error {
@@ -24,14 +17,13 @@ export class Failure extends Error {
     super(wire.message, { cause });
   }
 
-  /** Whether the request may have been applied. */
   get isUncertain(): boolean {
-    return /^(unknown_outcome|timeout)$/.test(this.wire.code);
+    return isUncertain(this.wire);
   }
 
   /** A full namespace rejects a retry too, at any node. */
   get isTemporary(): boolean {
-    return this.isUncertain || (/^(unavailable|overloaded|rate_limited|namespace_moving)$/.test(this.wire.code) && this.wire.reason !== "memory_full");
+    return this.isUncertain || (isTemporary(this.wire) && this.wire.reason !== "memory_full");
   }
 
   /** `mayBeApplied` says whether any attempt of a write was uncertain. */
@@ -159,7 +151,7 @@ function toFailure(cause: unknown, url: string): Failure {
 export async function readJson<Reply>(response: Response, url: string): Promise<Reply> {
   const { status } = response;
   const text = await response.text();
-  let body: { ok?: boolean; error?: WireError } | null | undefined;
+  let body: FailedReply | null | undefined;
   try {
     body = JSON.parse(text) as typeof body;
   } catch {

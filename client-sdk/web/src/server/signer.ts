@@ -1,6 +1,6 @@
 import { SignJWT } from "jose/jwt/sign";
 import { importPKCS8 } from "jose/key/import";
-import { RoomcastError } from "../errors.js";
+import { checkText, RoomcastError } from "../errors.js";
 import { randomKey, roomList } from "../wire.js";
 import type { RoomTokenOptions, SignerOptions, TokenOptions, UserTokenOptions } from "./types.js";
 
@@ -47,7 +47,7 @@ export class TokenSigner<Data = unknown> {
   }
 
   async #sign(sub: string, claims: object, { seconds = SECONDS, id = randomKey() }: TokenOptions): Promise<string> {
-    if (!sub || typeof sub !== "string") throw new RoomcastError("invalid", "identity must be a text that is not empty");
+    checkText("identity", sub);
     if (!Number.isInteger(seconds)) throw new RoomcastError("invalid", "seconds must be an integer");
     const { audience, issuer, keyId } = this.#options;
     const iat = Math.floor(Date.now() / 1000);
