@@ -185,14 +185,23 @@ export function deleteEvent(namespace, { offset, event }, preview, onDeleted) {
         "Event ",
         element("code", {}, offset),
         ` in ${namespace} is removed permanently from the history and replays of all its rooms. `,
-        "Clients that have already received the event keep it.",
+        "Those rooms get a notice, with which the web client removes the event from its pages.",
       ),
     ],
     button: "Delete",
     act: async () => {
-      await act("/v1/delete-event", { namespace, offset });
+      let outcome = "The event is deleted.";
+      try {
+        await act("/v1/delete-event", { namespace, offset, notify: true });
+      } catch (error) {
+        // A moderator must be able to clean up a full namespace, and during an upgrade.
+        if (!(error instanceof Refusal)) throw error;
+        if (error.reason !== "memory_full" && !error.message.includes("feature level")) throw error;
+        await act("/v1/delete-event", { namespace, offset });
+        outcome = `The event is deleted, but its rooms got no notice: ${error.message}.`;
+      }
       onDeleted();
-      return "The event is deleted.";
+      return outcome;
     },
   });
 }

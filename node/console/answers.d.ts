@@ -165,6 +165,7 @@ export interface Logged {
   args: unknown[];
   attachments: string[];
   at: number;
+  origin: string;
   sender: { identity: string | null } | null;
 }
 

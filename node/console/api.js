@@ -16,10 +16,12 @@ export class Refusal extends Error {
   /**
    * @param {number} status 0 if there was no response
    * @param {string} message a human-readable explanation
+   * @param {string} [reason] the error's machine-readable detail
    */
-  constructor(status, message) {
+  constructor(status, message, reason) {
     super(message);
     this.status = status;
+    this.reason = reason;
   }
 
   get silent() {
@@ -96,7 +98,8 @@ export function parse(text) {
 /** @param {Response} response */
 async function refusal(response) {
   const said = await response.json().catch(() => null);
-  return new Refusal(response.status, said?.error?.message ?? `HTTP status ${response.status}`);
+  const { message = `HTTP status ${response.status}`, reason } = said?.error ?? {};
+  return new Refusal(response.status, message, reason);
 }
 
 /**

@@ -61,6 +61,16 @@ function eventLine(namespace, logged, onDeleted) {
 }
 
 /**
+ * Returns the offset that the notice of a deletion names, or null for any other event.
+ * @param {import("./answers.js").Logged} logged
+ */
+function deletedOffset({ event, origin, args }) {
+  const offset = /** @type {{ offset?: unknown } | null | undefined} */ (args[0])?.offset;
+  const isNotice = event === "roomcast:deleted" && origin === "server";
+  return isNotice && typeof offset === "string" ? offset : null;
+}
+
+/**
  * @param {string} namespace
  * @param {import("./answers.js").Lifecycle} record
  */
@@ -87,6 +97,8 @@ export function live(namespace, room, signal) {
   let waiting = [];
   /** @type {ReturnType<typeof setTimeout> | null} */
   let drawing = null;
+  /** The offsets of the events that were deleted since the last rendering. @type {Set<string>} */
+  const deletions = new Set();
   let paused = false;
   let following = new AbortController();
 
@@ -98,6 +110,8 @@ export function live(namespace, room, signal) {
     if (missed > 0) lines.prepend(element("li", { class: "became" }, more));
     lines.prepend(...made.reverse().map((make) => make()));
     while (lines.childElementCount > SHOWN) lines.lastElementChild?.remove();
+    deletions.forEach(markDeleted);
+    deletions.clear();
   };
 
   /** @param {() => HTMLElement} make */
@@ -122,7 +136,13 @@ export function live(namespace, room, signal) {
       events.forEach((event) => follower.event(event));
       remark("Live from here, including joins and leaves");
     },
-    event: (event) => add(() => eventLine(namespace, event, markDeleted)),
+    event(event) {
+      const deleted = deletedOffset(event);
+      if (deleted === null) return add(() => eventLine(namespace, event, markDeleted));
+      // The deleted event may still wait to be rendered.
+      deletions.add(deleted);
+      drawing ??= setTimeout(draw, DRAW_MS);
+    },
     lifecycle: (record) => add(() => lifecycleLine(namespace, record)),
     gap: () => remark("Some events at this point are no longer retained"),
     broken: (why) =>

@@ -65,6 +65,8 @@ fn event(op: Op) -> Option<Op> {
         kind: Some(Kind::Publish(Publish {
             socket: None,
             key: None,
+            after_keys: Vec::new(),
+            deletes: None,
             rooms: distinct(publish.rooms),
             except: distinct(publish.except),
             ..publish

@@ -59,6 +59,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("history scrolled back", Call),
     ("room rules removed and put back", Call),
     ("event deleted", Call),
+    ("deletion announced once", Call),
     ("publish rejected during a fence", Call),
     ("client told of a fence", Call),
     ("split finished", Call),

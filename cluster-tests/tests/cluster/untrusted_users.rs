@@ -106,6 +106,7 @@ async fn prepare(cluster: &Cluster) -> Away {
     let delete = api::DeleteEventRequest {
         namespace: "/".to_owned(),
         offset: expected.remove(1)[1]["offset"].as_str().unwrap().to_owned(),
+        notify: false,
     };
     let revoke = api::RevokeRequest {
         issued_through: None,

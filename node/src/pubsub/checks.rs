@@ -99,6 +99,6 @@ fn token_allows(grants: &Grants, socket: &Socket, room: &str, right: Rights) -> 
     !grants.is_void && socket.room_token_rights(room).contains(right)
 }
 
-fn forbidden(right: Rights, room: &str) -> Refusal {
+pub(super) fn forbidden(right: Rights, room: &str) -> Refusal {
     Refusal::forbidden(format!("no permission: {right} {room:?}"))
 }

@@ -8,13 +8,14 @@ use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
 use super::authorizer::Authorizer;
-use super::reply::{Code, Refusal, error_ack, ok_offset, reply};
+use super::reply::{Code, Refusal, error_ack, ok_offset, ok_with, reply};
 use super::room_limit::PendingRooms;
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
 use crate::socketio::{
-    Ack, AckTiming, Event, GrantedRooms, Joined, NamedRooms, Operation, Socket, replay_request,
+    Ack, AckTiming, Completed, Event, GrantedRooms, Joined, NamedRooms, Operation, Socket,
+    replay_request,
 };
 use crate::spelling;
 
@@ -29,6 +30,24 @@ struct JoinOptions {
     after: Option<String>,
     #[serde(deserialize_with = "spelling::count")]
     last: Option<u32>,
+}
+
+/// A join that the client may make.
+struct Authorized {
+    operation: Operation,
+    options: JoinOptions,
+    /// The rooms that the client may not join, but is in because the server has assigned them. The
+    /// operation omits them, so that it cannot turn them into memberships of the client's own.
+    assigned: Vec<String>,
+}
+
+/// What the acknowledgement of an operation depends on, besides its result.
+#[derive(Default)]
+pub(super) struct AckContext {
+    starts_at_boundary: bool,
+    /// See [`Authorized::assigned`].
+    assigned: Vec<String>,
+    pending: PendingRooms,
 }
 
 impl JoinOptions {
@@ -101,32 +120,31 @@ impl Pubsub {
         &self,
         socket: &Socket,
         event: &Event,
-    ) -> Result<(Operation, JoinOptions, PendingRooms), Refusal> {
+    ) -> Result<(Authorized, PendingRooms), Refusal> {
         let (rooms, grants) = (request::room_list(event)?, self.grants(socket));
-        let (operation, options) = authorize(grants.as_deref(), socket, &rooms, event).await?;
+        let join = authorize(grants.as_deref(), socket, &rooms, event).await?;
         if let Some(pending) = self.floods.admit_rooms_at_once(socket, &rooms) {
-            return Ok((operation, options, pending));
+            return Ok((join, pending));
         }
         let pending = Box::pin(self.floods.admit_rooms(socket, &rooms)).await?;
         let grants = self.grants(socket);
-        let (operation, options) = authorize(grants.as_deref(), socket, &rooms, event).await?;
-        Ok((operation, options, pending))
+        let join = authorize(grants.as_deref(), socket, &rooms, event).await?;
+        Ok((join, pending))
     }
 
     pub(super) async fn join(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
         let grants = self.grants(socket);
-        let (operation, options, pending) = match self.admit_join(socket, event).await {
+        let (join, pending) = match self.admit_join(socket, event).await {
             Ok(authorized) => authorized,
             Err(refusal) => return reply(ack, Err(refusal)),
         };
-        let has_token = options.token.is_some();
-        let completed = in_order(
-            operation,
-            socket,
-            ack,
-            options.starts_at_boundary(),
+        let has_token = join.options.token.is_some();
+        let context = AckContext {
+            starts_at_boundary: join.options.starts_at_boundary(),
+            assigned: join.assigned,
             pending,
-        );
+        };
+        let completed = in_order(join.operation, socket, ack, context);
         let (Some(authorizer), Some(grants)) = (&self.authorizer, grants) else {
             return;
         };
@@ -151,36 +169,38 @@ pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack
         checks::check_leave(grants, &room).map(|()| room)
     });
     with(room, ack, |room, ack| {
-        drop(in_order(
-            socket.leave_silently(room),
-            socket,
-            ack,
-            false,
-            None,
-        ))
+        let leave = socket.leave_silently(room);
+        drop(in_order(leave, socket, ack, AckContext::default()));
     });
 }
 
-/// Returns the operation for a join, and its options.
 async fn authorize(
     grants: Option<&Grants>,
     socket: &Socket,
     rooms: &[String],
     event: &Event,
-) -> Result<(Operation, JoinOptions), Refusal> {
+) -> Result<Authorized, Refusal> {
     rooms
         .iter()
         .try_for_each(|room| request::check_not_private(socket, room))?;
     request::check_lengths(socket, rooms)?;
     let options: JoinOptions = request::options(event)?;
     let (replay, token) = (options.replay()?, grants.and(options.token.as_deref()));
+    let mut assigned = Vec::new();
     let (operation, rights) = match token {
         Some(token) => Box::pin(with_room_token(socket, rooms, token)).await?,
         None => {
-            rooms
-                .iter()
-                .try_for_each(|room| checks::check_join(grants, room))?;
-            (socket.join_by_right(rooms.to_vec()), Rights::default())
+            let mut permitted = Vec::with_capacity(rooms.len());
+            for room in rooms {
+                match checks::check_join(grants, room) {
+                    Ok(()) => permitted.push(room.clone()),
+                    Err(_) if replay.is_none() && is_assigned(socket, room) => {
+                        assigned.push(room.clone());
+                    }
+                    Err(forbidden) => return Err(forbidden),
+                }
+            }
+            (socket.join_by_right(permitted), Rights::default())
         }
     };
     if replay.is_some() && !rights.contains(Rights::HISTORY) {
@@ -188,7 +208,15 @@ async fn authorize(
             checks::check_read(grants, socket, room, Rights::HISTORY)?;
         }
     }
-    Ok((operation.replaying(replay), options))
+    Ok(Authorized {
+        operation: operation.replaying(replay),
+        options,
+        assigned,
+    })
+}
+
+fn is_assigned(socket: &Socket, room: &str) -> bool {
+    socket.with_session(|session| session.is_assigned_to(room)) == Some(true)
 }
 
 async fn with_room_token(
@@ -216,14 +244,16 @@ pub(super) fn in_order(
     operation: Operation,
     socket: &Socket,
     ack: Option<Ack>,
-    starts_at_boundary: bool,
-    pending: PendingRooms,
+    context: AckContext,
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
     operation.send_ack(ack, AckTiming::InOrder, move |result| {
-        drop((pending, completing));
+        drop((context.pending, completing));
         match result {
+            Ok(done) if !context.assigned.is_empty() => {
+                assigned_ack(socket.upgrade(), &context.assigned, &done)
+            }
             Ok(done) => {
                 let Some(Joined {
                     offset, complete, ..
@@ -232,7 +262,7 @@ pub(super) fn in_order(
                     return ok_offset(&done.offset, false);
                 };
                 let has_replay = done.offset != offset;
-                let offset = match has_replay && starts_at_boundary {
+                let offset = match has_replay && context.starts_at_boundary {
                     true => boundary::after(offset),
                     false => offset.into(),
                 };
@@ -245,6 +275,15 @@ pub(super) fn in_order(
         }
     });
     completed
+}
+
+/// Checks the assigned rooms again, because a leave may have been pending during the first check.
+fn assigned_ack(socket: Option<Socket>, rooms: &[String], done: &Completed) -> String {
+    let is_left = |room: &&String| socket.as_ref().is_none_or(|it| !is_assigned(it, room));
+    match rooms.iter().find(is_left) {
+        Some(room) => error_ack(&checks::forbidden(Rights::JOIN, room)),
+        None => ok_with(&done.offset, false, r#","assigned":true"#),
+    }
 }
 
 /// Explains why apply rejected a join. All other limits were checked before.

@@ -133,7 +133,7 @@ pub(super) fn member_json(member: &RosterMember) -> JsonObject {
     object.insert("identity", member.identity.as_deref());
     object.insert("data", data_json(member));
     if member.status.is_some() {
-        object.insert("status", status_json(member));
+        insert_status(&mut object, member);
     }
     object
 }
@@ -143,7 +143,11 @@ pub(super) fn data_json(member: &RosterMember) -> Option<Box<RawValue>> {
     plain::compact(&member.data)
 }
 
-/// Returns a member's status, if it has any.
-pub(super) fn status_json(member: &RosterMember) -> Option<Box<RawValue>> {
-    plain::compact(member.status.as_deref().unwrap_or_default())
+/// Adds a member's status, which may be `null`, and its time if that is known.
+pub(super) fn insert_status(object: &mut JsonObject, member: &RosterMember) {
+    let status = member.status.as_ref();
+    object.insert("status", status.and_then(|status| plain::compact(status)));
+    if let Some(status) = status.filter(|status| status.at_ms != 0) {
+        object.insert("status_at", status.at_ms);
+    }
 }

@@ -215,7 +215,7 @@ impl Handler for Pubsub {
                 ack,
                 |operation, ack| match self.floods.rate(socket, EventClass::Logged) {
                     Some(refusal) => reply(ack, Ok(refusal)),
-                    None => drop(join::in_order(operation, socket, ack, false, None)),
+                    None => drop(join::in_order(operation, socket, ack, Default::default())),
                 },
             ),
             "ack" => socket.take_acknowledgement(&event, ack),

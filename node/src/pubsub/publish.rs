@@ -2,13 +2,14 @@
 
 use futures_util::future::BoxFuture;
 use roomcast_platform::edge::is_planted;
+use roomcast_state::{AFTER_KEYS_MAX, Feature};
 
-use super::reply::{error_ack, ok_offset, reply};
+use super::reply::{error_ack, ok_offset, ok_with, reply};
 use super::request::Publish;
 use super::room_limit::PendingRooms;
 use super::{Pubsub, checks};
 use crate::auth::policy::Grants;
-use crate::socketio::{Ack, AckTiming, Event, EventClass, Socket};
+use crate::socketio::{Ack, AckTiming, Completed, Event, EventClass, Socket};
 
 impl Pubsub {
     /// Handles a publish. If it has to wait for the room limit, returns the rest of the work.
@@ -56,17 +57,30 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>, pending: PendingRoo
     let key = publish
         .key
         .filter(|_| !is_planted("idempotency-key-ignored"));
+    // Only this acknowledgement offers `after_keys`. A backend that handles `publish` ignores it.
+    let offers_order = key.is_some()
+        && socket.local.meta.is_some()
+        && socket.group.features().has(Feature::PublishOrder);
     let broadcast = socket.publish(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
-        Ok(Some(logged)) => logged.send_ack(ack, AckTiming::Immediate, move |result| {
-            drop(pending);
-            match result {
-                Ok(done) => ok_offset(&done.offset, done.is_duplicate),
-                Err(refusal) => error_ack(&refusal),
-            }
-        }),
+        Ok(Some(logged)) => {
+            let logged = logged.after_keys(publish.after_keys);
+            logged.send_ack(ack, AckTiming::Immediate, move |result| {
+                drop(pending);
+                match result {
+                    Ok(done) if offers_order => ok_with_order(&done),
+                    Ok(done) => ok_offset(&done.offset, done.is_duplicate),
+                    Err(refusal) => error_ack(&refusal),
+                }
+            });
+        }
         Ok(None) if ack.is_none() => {}
         Ok(None) => reply(ack, Ok(ok_offset(&socket.delivered_entry_end(), false))),
         Err(error) => reply(ack, Err(error.into())),
     }
+}
+
+fn ok_with_order(done: &Completed) -> String {
+    let offer = format_args!(r#","after_keys_max":{AFTER_KEYS_MAX}"#);
+    ok_with(&done.offset, done.is_duplicate, offer)
 }

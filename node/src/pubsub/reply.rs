@@ -1,5 +1,7 @@
 //! Formats acknowledgements: `{"ok":true,…}`, or an error with one of the fixed codes.
 
+use std::fmt::Display;
+
 use roomcast_proto::offset::Offset;
 
 use crate::socketio::Ack;
@@ -8,12 +10,17 @@ pub(crate) use crate::socketio::{Code, Refusal};
 /// Formats `[{"ok":true,"offset":"…"}]`, with `"duplicate":true` if the idempotency key was already
 /// used.
 pub(crate) fn ok_offset(offset: &Offset, duplicate: bool) -> String {
+    ok_with(offset, duplicate, "")
+}
+
+/// Like [`ok_offset`], with further fields that each follow a comma.
+pub(super) fn ok_with(offset: &Offset, duplicate: bool, fields: impl Display) -> String {
     let duplicate = if duplicate {
         r#","duplicate":true"#
     } else {
         ""
     };
-    format!(r#"[{{"ok":true,"offset":"{offset}"{duplicate}}}]"#)
+    format!(r#"[{{"ok":true,"offset":"{offset}"{duplicate}{fields}}}]"#)
 }
 
 /// Formats `[{"ok":false,"error":{…}}]`.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{args, plain, tree};
-use roomcast_state::{KEY_BYTES_MAX, TARGETS_MAX};
+use roomcast_state::{AFTER_KEYS_MAX, Feature, KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -128,6 +128,8 @@ pub(crate) fn parse_offset(text: &str) -> Result<ResumeOffset, Refusal> {
 pub(crate) struct Publish {
     pub(crate) target: Target,
     pub(crate) key: Option<String>,
+    /// The keys of the publishes that must have been applied first.
+    pub(crate) after_keys: Vec<String>,
     pub(crate) class: EventClass,
     pub(crate) name: String,
     /// A JSON array that starts with the event name.
@@ -143,6 +145,8 @@ struct WireTarget {
     except: Names,
     #[serde(default, deserialize_with = "spelling::name")]
     key: Option<String>,
+    #[serde(default, deserialize_with = "spelling::optional")]
+    after_keys: Names,
     #[serde(default, deserialize_with = "spelling::switch")]
     volatile: bool,
 }
@@ -168,21 +172,36 @@ impl Publish {
                 format!("rooms and except must have at most {TARGETS_MAX} names in total");
             return Err(Refusal::invalid(message));
         }
-        if self
-            .key
-            .as_ref()
-            .is_some_and(|key| key.len() > KEY_BYTES_MAX)
-        {
+        let mut keys = self.key.iter().chain(&self.after_keys);
+        if keys.any(|key| key.len() > KEY_BYTES_MAX) {
             return Err(Refusal::invalid(format!(
                 "the key must have at most {KEY_BYTES_MAX} bytes"
             )));
         }
+        self.check_after_keys(socket)?;
         check_lengths(socket, rooms.iter().chain(except))
     }
 
+    fn check_after_keys(&self, socket: &Socket) -> Result<(), Refusal> {
+        match self.after_keys.len() {
+            0 => Ok(()),
+            _ if self.class != EventClass::Logged => {
+                Err(Refusal::invalid("a volatile event cannot have after_keys"))
+            }
+            count if count > AFTER_KEYS_MAX => Err(Refusal::invalid(format!(
+                "after_keys must have at most {AFTER_KEYS_MAX} keys"
+            ))),
+            _ if socket.group.features().has(Feature::PublishOrder) => Ok(()),
+            _ => Err(Refusal::new(
+                Code::Unavailable,
+                "after_keys needs feature level 10; finish the cluster's upgrade",
+            )),
+        }
+    }
+
     pub(crate) fn read(event: Event) -> Result<Self, Refusal> {
-        const FORM: &str =
-            "the target must be a room, a list of rooms, or {rooms, except?, key?, volatile?}";
+        const FORM: &str = "the target must be a room, a list of rooms, or \
+            {rooms, except?, key?, after_keys?, volatile?}";
         let Some(target) = event.args.first() else {
             return Err(Refusal::invalid("the target is missing"));
         };
@@ -198,6 +217,7 @@ impl Publish {
         Ok(Self {
             target: Target { rooms, except },
             key: target.key,
+            after_keys: target.after_keys.0,
             class: match target.volatile {
                 true => EventClass::Unlogged(UnloggedClass::Volatile),
                 false => EventClass::Logged,

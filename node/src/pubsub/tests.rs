@@ -1,5 +1,6 @@
 //! Tests requests and errors as literal packets, against a real one-node cluster.
 
+mod assigned_rooms;
 mod authorizer;
 mod client;
 mod fairness;
@@ -12,6 +13,7 @@ mod notices;
 mod policy_model;
 mod policy_namespaces;
 mod policy_search;
+mod publish_order;
 mod removals;
 mod tokens;
 mod trials;

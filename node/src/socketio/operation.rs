@@ -11,8 +11,8 @@ pub(crate) use roomcast_cluster::{Completed, OperationResult};
 use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave};
 use roomcast_engine::CloseReason;
 use roomcast_platform::traces::{self, Attribute};
-use roomcast_proto::command::ReplayRequest;
 use roomcast_proto::command::op::Kind;
+use roomcast_proto::command::{self, ReplayRequest};
 use roomcast_proto::offset::Offset;
 use roomcast_types::ids::Position;
 use tokio::sync::oneshot;
@@ -80,6 +80,22 @@ impl Operation {
             Ok(Kind::Join(join)) => join.replay = request,
             Ok(Kind::SocketsJoin(join)) => join.replay = request,
             _ => {}
+        }
+        self
+    }
+
+    /// Makes a publish depend on the publishes with these idempotency keys.
+    pub(crate) fn after_keys(mut self, keys: Vec<String>) -> Self {
+        if let Ok(Kind::Publish(publish)) = &mut self.kind {
+            publish.after_keys = keys;
+        }
+        self
+    }
+
+    /// Makes a publish the notice of an event's deletion.
+    pub(super) fn deleting(mut self, offset: command::Offset) -> Self {
+        if let Ok(Kind::Publish(publish)) = &mut self.kind {
+            publish.deletes = Some(offset);
         }
         self
     }
@@ -227,6 +243,7 @@ pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Re
         DecidedBy::Fence(fence) => return Refusal::fenced(fence),
         DecidedBy::Memory => return Refusal::memory_full(),
         DecidedBy::Revocation => return Refusal::token_revoked(),
+        DecidedBy::Order => return Refusal::out_of_order(),
         DecidedBy::Log | DecidedBy::Node => Refusal::from(error),
     };
     match (error, group.trouble()) {

@@ -147,6 +147,11 @@ impl Refusal {
         Self::new(Code::Other("token_revoked"), "the token was revoked")
     }
 
+    pub(crate) fn out_of_order() -> Self {
+        let message = "a publish in after_keys has not been applied";
+        Self::new(Code::Other("out_of_order"), message)
+    }
+
     /// Whether a retry must go to another cell.
     pub(crate) fn needs_other_cell(&self) -> bool {
         [Fence::Leaving, Fence::Elsewhere]

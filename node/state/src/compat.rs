@@ -213,7 +213,9 @@ fn result_of(result: effects::OpResult) -> OpResult {
             effects::Refusal::KeyReused => Refusal::KeyReused,
             effects::Refusal::Limit | effects::Refusal::Overloaded => Refusal::Limit,
             effects::Refusal::TooLarge => Refusal::TooLarge,
-            effects::Refusal::Invalid | effects::Refusal::Fenced(_) => Refusal::Invalid,
+            effects::Refusal::Invalid
+            | effects::Refusal::Fenced(_)
+            | effects::Refusal::OutOfOrder => Refusal::Invalid,
             effects::Refusal::NamespacesFull => Refusal::NamespacesFull,
             effects::Refusal::SubscribersFull => Refusal::SubscribersFull,
             effects::Refusal::TokenRevoked => Refusal::TokenRevoked,

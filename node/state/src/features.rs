@@ -73,6 +73,12 @@ pub enum Feature {
     LostWrites,
     /// A revocation can be copied without covering newer tokens.
     ExactRevocations,
+    /// A publish can name the idempotency keys of the publishes that must precede it.
+    PublishOrder,
+    /// The server can read one event, announce a deletion, and publish on behalf of a user.
+    Moderation,
+    /// A status has the time at which it was set.
+    StatusTimes,
 }
 
 impl Feature {
@@ -103,7 +109,10 @@ impl Feature {
             | Self::StoredRemovals
             | Self::Trials
             | Self::LostWrites
-            | Self::ExactRevocations => 10,
+            | Self::ExactRevocations
+            | Self::PublishOrder
+            | Self::Moderation
+            | Self::StatusTimes => 10,
         }
     }
 }

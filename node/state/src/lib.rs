@@ -72,10 +72,10 @@ pub use features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features};
 pub use fences::{FENCE_PATTERNS_MAX, Fence, FenceConflict, Fences, NamespaceStatus, SplitOrigin};
 pub use format::SnapshotError;
 pub use group::{
-    ACKNOWLEDGE_EXCEPT_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor, FollowItem,
-    FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX, MembersPage,
-    MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload, SERVER_TARGETS_MAX, TARGETS_MAX,
-    queries, thin,
+    ACKNOWLEDGE_EXCEPT_MAX, AFTER_KEYS_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor,
+    FollowItem, FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX,
+    MembersPage, MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload, SERVER_TARGETS_MAX,
+    TARGETS_MAX, queries, thin,
 };
 pub use group_settings::GraceStatus;
 pub use log::{BUCKET_COUNT, GivenNode, bucket_of, default_table};
@@ -84,7 +84,7 @@ pub use memory::StateBytes;
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use retention::Removals;
 pub use sessions::{
-    DeliveryFailures, Member, Presence, Removal, RemovalCause, ReplayPoint, Session,
+    DeliveryFailures, Member, Presence, Removal, RemovalCause, ReplayPoint, Session, Status,
 };
 #[doc(hidden)]
 pub use settings::is_namespace_pattern;

@@ -206,8 +206,14 @@ impl Callers {
             Action::Get(target) => return self.call(caller, &target, None).await,
             Action::Post(path, body) => return self.call(caller, path, Some(&body)).await,
             Action::Follow(target) => return self.follow(caller, &target).await,
-            Action::DeletePublished => {
-                let body = json!({ "namespace": namespace, "offset": field(previous, "offset") });
+            Action::ReadPublished => {
+                let offset = field(previous, "offset").unwrap_or_default();
+                let target = format!("/v1/event?namespace={namespace}&offset={offset}");
+                return self.call(caller, &target, None).await;
+            }
+            Action::DeletePublished { notify } => {
+                let offset = field(previous, "offset");
+                let body = json!({ "namespace": namespace, "offset": offset, "notify": notify });
                 return (self.call(caller, "/v1/delete-event", Some(&body.to_string()))).await;
             }
             Action::Emit(event) => return self.socket(connection).await?.emit(&event).await,

@@ -39,7 +39,8 @@ fn generated() -> BTreeSet<String> {
                 assert!(is_valid || step.operation.must_fail, "{path}: {body}");
                 format!("POST {path}")
             }
-            Action::DeletePublished => "POST /v1/delete-event".to_owned(),
+            Action::ReadPublished => "GET /v1/event".to_owned(),
+            Action::DeletePublished { .. } => "POST /v1/delete-event".to_owned(),
             Action::Renew => "token".to_owned(),
             Action::JoinWithToken(_) => "join".to_owned(),
             Action::Connect(_) | Action::Resume => "connect".to_owned(),

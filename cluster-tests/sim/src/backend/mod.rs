@@ -6,11 +6,13 @@
 //! - `ballast`: exceeds the limit on the number of retained events.
 //! - `mistakes`: the operator removes the rules, and puts them back.
 //! - `model`: what the retention settings promise.
+//! - `moderation`: publishes on behalf of a user, and deletes with a notice.
 //! - `reads`: history requests, and joins with a starting point.
 
 mod ballast;
 mod mistakes;
 mod model;
+mod moderation;
 mod reads;
 
 use std::collections::BTreeSet;
@@ -37,6 +39,7 @@ pub(crate) struct Backend {
     model: Model,
     /// The acknowledged events of the room that exceeds the size limit.
     ballast_events: usize,
+    moderated_events: usize,
 }
 
 /// Works until the steps are over. Returns `None` if the plan has no backend, or after a restore.
@@ -46,6 +49,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
         run,
         model: Model::default(),
         ballast_events: 0,
+        moderated_events: 0,
     };
     backend.publish().await?;
     while run.clients.phase.get() == Phase::Busy {
@@ -55,6 +59,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
             0..4 if !is_full => backend.publish().await?,
             4 if !is_full => backend.delete().await?,
             5 if backend.needs_ballast() => backend.publish_ballast().await?,
+            6 if !is_full && backend.can_moderate() => backend.moderate().await?,
             _ => backend.read().await.unwrap_or_default(),
         }
         sleep(random_ms(1..run.cluster.setup.pace_ms / 2 + 2)).await;

@@ -37,6 +37,8 @@ pub enum DecidedBy {
     Memory,
     /// Apply, which has rejected the operation because its token was revoked.
     Revocation,
+    /// Apply, which has rejected a publish because one of its predecessors is missing.
+    Order,
     /// This node, which has rejected the operation or has stopped waiting for it.
     Node,
 }

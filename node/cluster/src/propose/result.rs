@@ -84,6 +84,7 @@ impl DecidedBy {
             OpResult::Refused(Refusal::Fenced(fence)) => Self::Fence(*fence),
             OpResult::Refused(Refusal::Overloaded) => Self::Memory,
             OpResult::Refused(Refusal::TokenRevoked) => Self::Revocation,
+            OpResult::Refused(Refusal::OutOfOrder) => Self::Order,
             _ => Self::Log,
         }
     }
@@ -131,7 +132,7 @@ fn error_of(refusal: Refusal) -> OperationError {
         | Refusal::TokenRevoked
         | Refusal::TooManySessions
         | Refusal::Fenced(Fence::Closed) => OperationError::Invalid,
-        Refusal::Fenced(_) => OperationError::Unavailable,
+        Refusal::Fenced(_) | Refusal::OutOfOrder => OperationError::Unavailable,
         Refusal::RevocationsFull | Refusal::Overloaded => OperationError::Overloaded,
     }
 }

@@ -86,6 +86,7 @@ pub(super) const RULES: &[Rule] = &[
     unary("/v1/members", Read).namespaced(),
     unary("/v1/rooms", Read).namespaced(),
     unary("/v1/history", Read).namespaced(),
+    unary("/v1/event", Read).namespaced(),
     stream("/v1/follow", Read).namespaced(),
     unary("/roomcast.v1.Api/Publish", Publish).namespaced(),
     unary("/roomcast.v1.Api/PublishBatch", Publish).namespaced(),

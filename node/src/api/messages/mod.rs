@@ -23,11 +23,13 @@ pub(crate) use event::{EventArguments, event_of, handled_event_of, json, payload
 pub(crate) use follow::followed;
 pub(crate) use lists::{member, remote_socket};
 pub(crate) use refusal::{
-    error_of, grpc_code, http_error_of, http_status, not_found, refusal_status, unauthenticated,
+    error_of, grpc_code, http_error_of, http_status, no_such_event, not_found, refusal_status,
+    unauthenticated,
 };
 pub use report::BackendReport;
 pub(crate) use target::{
-    class, data, limit, names, namespace, offset, resume_offset, room, socket_id, target, timeout,
+    class, data, event_offset, limit, names, namespace, offset, resume_offset, room, socket_id,
+    target, timeout,
 };
 
 #[cfg(test)]

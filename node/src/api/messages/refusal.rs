@@ -20,6 +20,11 @@ pub(crate) fn not_found(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("not_found"), message)
 }
 
+/// The error for an event that is deleted or no longer retained.
+pub(crate) fn no_such_event() -> Refusal {
+    not_found("the namespace retains no event at this offset")
+}
+
 /// Returns an `unauthenticated` error.
 pub(crate) fn unauthenticated(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("unauthenticated"), message)

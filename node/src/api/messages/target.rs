@@ -10,6 +10,8 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde_json::value::RawValue;
 
+use super::refusal::not_found;
+use crate::socketio::rooms::boundary;
 use crate::socketio::{EventClass, Refusal, Target, UnloggedClass};
 use crate::spelling;
 
@@ -86,6 +88,15 @@ pub(crate) fn offset(field: &str, text: &str) -> Result<Offset, Refusal> {
 pub(crate) fn resume_offset(field: &str, text: &str) -> Result<ResumeOffset, Refusal> {
     text.parse()
         .map_err(|_| Refusal::invalid(format!("{field} is not a valid offset")))
+}
+
+/// Parses the offset of one event. An offset between two events is `not_found`.
+pub(crate) fn event_offset(field: &str, text: &str) -> Result<Offset, Refusal> {
+    let offset = resume_offset(field, text)?;
+    match boundary::preceding(offset) {
+        Some(_) => Err(not_found("this offset names no stored event")),
+        None => Ok(offset.event()),
+    }
 }
 
 /// Validates a socket's data, which is JSON or empty.

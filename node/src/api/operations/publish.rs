@@ -10,10 +10,11 @@ use roomcast_proto::api::{
     self, PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
 };
+use roomcast_state::{Feature, Source};
 use roomcast_types::limits;
 use tokio::task::unconstrained;
 
-use super::{Operations, check_names, to_refusal};
+use super::{Operations, check_feature, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{EventClass, Io, OperationError, OperationResult, Refusal};
 
@@ -116,7 +117,11 @@ impl Operations {
         }
         check_key(class, request.key.as_deref())?;
         let event = messages::payload(request.event)?;
-        let broadcast = io.publish(target).key(request.key);
+        let mut broadcast = io.publish(target).key(request.key);
+        if let Some(sender) = request.sender {
+            broadcast = broadcast.published_by(on_behalf_of(sender)?);
+            check_feature(&io, Feature::Moderation)?;
+        }
         let emitted = broadcast.emit_as(class, event.json, event.attachments);
         match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {
             Some(logged) => {
@@ -137,6 +142,23 @@ fn to_response(io: &Io, result: OperationResult) -> Result<PublishResponse, Refu
         }),
         Err(error) => Err(to_refusal(io, error, INVALID)),
     }
+}
+
+/// The limits are those of a client's own identity and data.
+fn on_behalf_of(sender: api::Sender) -> Result<Source, Refusal> {
+    let (identity, max) = (
+        sender.identity.unwrap_or_default(),
+        limits::IDENTITY_BYTES_MAX,
+    );
+    if !(1..=max).contains(&identity.len()) {
+        let message = format!("the sender's identity must have 1 to {max} bytes");
+        return Err(Refusal::invalid(message));
+    }
+    if !sender.id.is_empty() {
+        return Err(Refusal::invalid("the sender's id must be empty"));
+    }
+    let data = messages::data(sender.data)?;
+    Ok(Source::on_behalf_of(identity, data.into()))
 }
 
 fn check_key(class: EventClass, key: Option<&str>) -> Result<(), Refusal> {

@@ -8,10 +8,12 @@ use roomcast_proto::api::{
     MembersResponse, RoomsRequest, RoomsResponse, history_request::From, history_response::Logged,
     rooms_response::Room,
 };
+use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{ListedSocket, RoomNames};
+use roomcast_state::{Event, Feature};
 use roomcast_types::limits;
 
-use super::{Operations, check_lengths, check_names, to_refusal};
+use super::{Operations, check_feature, check_lengths, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{HistoryFrom, HistoryQuery, Refusal};
 
@@ -110,6 +112,9 @@ impl Operations {
         &self,
         request: HistoryRequest,
     ) -> Result<HistoryResponse, Refusal> {
+        if !request.event.is_empty() {
+            return self.history_of_one(request).await;
+        }
         let io = self.io(request.namespace)?;
         let room = messages::room(request.room)?;
         check_lengths(&io, [&room].into_iter())?;
@@ -129,22 +134,52 @@ impl Operations {
             .await;
         let page =
             page.map_err(|error| to_refusal(&io, error, "the history page cannot be read"))?;
-        let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect();
-        let events = page.entries.into_iter().map(|(offset, event)| Logged {
-            offset: offset.to_string(),
-            rooms: names(&event.rooms),
-            except: names(&event.except),
-            origin: event.source.origin().to_owned(),
-            sender: event.source.sender(),
-            event: Some(messages::event_of(&event.event, event.attachments)),
-            at: event.wall_ms,
-        });
         Ok(HistoryResponse {
-            events: events.collect(),
+            events: page.entries.into_iter().map(logged).collect(),
             complete: page.complete,
             more: page.more,
             offset: page.offset.to_string(),
         })
+    }
+
+    /// gRPC has no method of its own for one event, because a new method would break the Rust
+    /// implementations of the released service.
+    async fn history_of_one(&self, request: HistoryRequest) -> Result<HistoryResponse, Refusal> {
+        let has_start = request.from.is_some() || !request.before.is_empty();
+        if has_start || !request.room.is_empty() || request.limit != 0 {
+            let message = "event cannot be used with room, after, before, last or limit";
+            return Err(Refusal::invalid(message));
+        }
+        let event = self.event(request.namespace, &request.event).await?;
+        Ok(HistoryResponse {
+            offset: event.offset.clone(),
+            events: vec![event],
+            complete: true,
+            more: false,
+        })
+    }
+
+    /// Returns one event. Fails with `not_found` if it is deleted or not retained.
+    pub(crate) async fn event(&self, namespace: String, offset: &str) -> Result<Logged, Refusal> {
+        let io = self.io(namespace)?;
+        let offset = messages::event_offset("offset", offset)?;
+        check_feature(&io, Feature::Moderation)?;
+        let event = io.read_event(offset).await;
+        let event = event.map_err(|error| to_refusal(&io, error, "the event cannot be read"))?;
+        event.map(logged).ok_or_else(messages::no_such_event)
+    }
+}
+
+fn logged((offset, event): (Offset, Event)) -> Logged {
+    let names = |names: &[Arc<str>]| names.iter().map(ToString::to_string).collect();
+    Logged {
+        offset: offset.to_string(),
+        rooms: names(&event.rooms),
+        except: names(&event.except),
+        origin: event.source.origin().to_owned(),
+        sender: event.source.sender(),
+        event: Some(messages::event_of(&event.event, event.attachments)),
+        at: event.wall_ms,
     }
 }
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use http::Request;
-use roomcast_proto::api::{DeleteEventRequest, RevocationsRequest};
+use roomcast_proto::Offset;
+use roomcast_proto::api::{self, DeleteEventRequest, RevocationsRequest};
 use tower::ServiceExt;
 
 use super::*;
@@ -38,6 +39,79 @@ async fn pages_list_each_revocation_once() {
     node.end().await;
 }
 
+fn deletion(namespace: &str, offset: Offset, notify: bool) -> DeleteEventRequest {
+    DeleteEventRequest {
+        namespace: namespace.to_owned(),
+        offset: offset.to_string(),
+        notify,
+    }
+}
+
+#[tokio::test]
+async fn simultaneous_and_repeated_deletions_publish_one_notice_to_each_room() {
+    let (node, io, operations) = start().await;
+    let spam = io.to(["a", "b"]).except("c").emit("spam", ());
+    let spam = spam.await.unwrap();
+    let delete = |namespace| operations.delete_event(deletion(namespace, spam, true));
+    let (other, first, second) = tokio::join!(delete("/other"), delete("/"), delete("/"));
+    assert_eq!(other.unwrap_err().code.word(), "not_found");
+    assert!(first.is_ok() && second.is_ok() && delete("/").await.is_ok());
+    for room in ["a", "b"] {
+        let page = io.history(room, HistoryFrom::Oldest, 9).await.unwrap();
+        let [(_, notice)] = &page.events[..] else {
+            panic!("{page:?}");
+        };
+        let expected = format!(r#"["roomcast:deleted",{{"offset":"{spam}"}}]"#);
+        assert_eq!(
+            (&*notice.event, notice.except.len()),
+            (expected.as_bytes(), 0)
+        );
+    }
+    let read = operations.event("/".into(), &spam.to_string()).await;
+    assert_eq!(read.unwrap_err().code.word(), "not_found");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn an_event_on_behalf_of_a_user_is_read_with_that_user_and_the_origin_of_the_server() {
+    let (node, _, operations) = start().await;
+    let publish = |identity: &str| {
+        operations.publish(api::PublishRequest {
+            event: Some(api::Event {
+                name: "chat".into(),
+                ..Default::default()
+            }),
+            key: Some("k".into()),
+            sender: Some(api::Sender {
+                identity: Some(identity.into()),
+                data: "[1]".into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        })
+    };
+    let offset = publish("ada").await.unwrap().offset;
+    assert!(publish("ada").await.unwrap().duplicate);
+    assert_eq!(publish("bob").await.unwrap_err().code, Code::KeyReused);
+    assert_eq!(publish("").await.unwrap_err().code, Code::Invalid);
+    let request = |namespace: &str| api::HistoryRequest {
+        namespace: namespace.into(),
+        event: offset.clone(),
+        ..Default::default()
+    };
+    let mut page = operations.history(request("/")).await.unwrap();
+    let event = page.events.remove(0);
+    let sender = event.sender.unwrap();
+    assert_eq!((&*event.origin, &*sender.id), ("server", ""));
+    assert_eq!(
+        (sender.identity.unwrap(), sender.data),
+        ("ada".into(), "[1]".into())
+    );
+    let foreign = operations.history(request("/other")).await;
+    assert_eq!(foreign.unwrap_err().code.word(), "not_found");
+    node.end().await;
+}
+
 #[tokio::test]
 async fn a_deleted_event_is_in_no_history_and_no_replay() {
     let (node, io, operations) = start().await;
@@ -45,8 +119,7 @@ async fn a_deleted_event_is_in_no_history_and_no_replay() {
     let spam = io.to("r").emit("spam", ()).await.unwrap();
     let last = io.to("r").emit("last", ()).await.unwrap();
     for (namespace, error) in [("/other", Some("not_found")), ("/", None), ("/", None)] {
-        let (namespace, offset) = (namespace.to_owned(), spam.to_string());
-        let deleted = operations.delete_event(DeleteEventRequest { namespace, offset });
+        let deleted = operations.delete_event(deletion(namespace, spam, false));
         assert_eq!(deleted.await.err().map(|it| it.code.word()), error);
     }
     let page = io.history("r", HistoryFrom::Oldest, 9).await.unwrap();

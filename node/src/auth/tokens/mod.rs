@@ -417,7 +417,8 @@ fn origin_forbidden() -> VerifyError {
     VerifyError::Rejected {
         code: ORIGIN_FORBIDDEN,
         message: "a page of another origin may not use this cookie: list the origin in the \
-            server's cors-origins, or give the token as `auth`"
+            server's cors-origins, or give the token as `auth`; a page of the same origin needs a \
+            proxy that preserves the Host header"
             .to_owned(),
     }
 }

@@ -8,7 +8,7 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::json_object::JsonObject;
 use roomcast_types::limits;
 
-use crate::pubsub::members::{data_json, member_bytes, member_json, status_json};
+use crate::pubsub::members::{data_json, insert_status, member_bytes, member_json};
 
 /// The size of a socket ID in a list.
 const ID_BYTES: usize = 25;
@@ -49,7 +49,7 @@ impl Diff {
                         .with("id", &id)
                         .with("data", data_json(now));
                     if before.status.is_some() || now.status.is_some() {
-                        update.insert("status", status_json(now));
+                        insert_status(&mut update, now);
                     }
                     self.update.push(update);
                 }

@@ -425,11 +425,16 @@ async fn a_status_is_listed_separately_from_the_data_and_has_a_size_limit() {
             eve.ask(&format!(r#"["status",{status}]"#)).await["ok"],
             true
         );
-        let update = json!([{ "id": id, "data": null, "status": status }]);
-        assert_eq!(event(&mut watcher).await["update"], update);
+        let diff = event(&mut watcher).await;
+        let mut update = json!([{ "id": id, "data": null, "status": status }]);
+        if !status.is_null() {
+            update[0]["status_at"] = diff["update"][0]["status_at"].as_u64().unwrap().into();
+        }
+        assert_eq!(diff["update"], update);
         for request in [r#"["members","r"]"#, r#"["presence","r"]"#] {
             let member = &watcher.ask(request).await["members"][0];
             assert_eq!(member["status"], status);
+            assert_eq!(member["status_at"], update[0]["status_at"]);
             assert!(member["identity"] == "eve" && member["data"].is_null());
         }
     }

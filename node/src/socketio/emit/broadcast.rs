@@ -80,6 +80,11 @@ impl Broadcast {
         self
     }
 
+    /// Names the publisher that readers see.
+    pub(crate) fn published_by(self, source: Source) -> Self {
+        Self { source, ..self }
+    }
+
     /// Adds target rooms. A socket that is in several of them gets the event once.
     pub fn to(mut self, rooms: impl Rooms) -> Self {
         self.target.rooms.extend(rooms.into_names());
@@ -260,6 +265,8 @@ impl Broadcast {
             omitted: None,
             by_server: self.source.by_server,
             sender: self.source.sender,
+            after_keys: Vec::new(),
+            deletes: None,
         };
         Operation::new(group, socket, Kind::Publish(publish))
     }

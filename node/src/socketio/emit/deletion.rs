@@ -6,10 +6,16 @@ use roomcast_proto::command::DeleteEvent;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_state::Feature;
+use serde_json::json;
 
+use super::target::Target;
 use crate::socketio::io::Io;
 use crate::socketio::operation::{Operation, OperationError};
+use crate::socketio::refusal::Refusal;
 use crate::socketio::rooms::join_replay::command_offset;
+
+/// The name of a deletion's notice. Clients cannot publish it, because its prefix is reserved.
+const DELETED: &str = "roomcast:deleted";
 
 impl Io {
     /// Removes an event of this namespace from history and from all replays. Clients that have
@@ -22,8 +28,7 @@ impl Io {
     /// The usual errors of an operation. `Unavailable` while the cluster is below feature level 6.
     pub async fn delete_event(&self, offset: Offset) -> Result<bool, OperationError> {
         self.require_feature(Feature::UntrustedUsers)?;
-        // An operator needs these lines to repeat deletions after a restore.
-        tracing::info!(namespace = ?self.namespace, %offset, "deleting an event");
+        self.log_deletion(offset);
         let delete = Kind::DeleteEvent(DeleteEvent {
             namespace: self.namespace.to_string(),
             offset: Some(command_offset(offset)),
@@ -34,5 +39,38 @@ impl Io {
             Err(OperationError::Gone) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Like [`Self::delete_event`], and also publishes a notice to the event's rooms. An event that
+    /// is deleted already gets no notice, so a retry is safe.
+    ///
+    /// The notice ignores the event's exclusions. A publisher who has excluded its own socket still
+    /// shows the event, and the others learn only an offset.
+    pub(crate) async fn delete_with_notice(&self, at: Offset) -> Result<bool, Refusal> {
+        let found = self.find_event(at).await;
+        let Some((offset, event)) = found.map_err(|error| self.refusal(error))? else {
+            return Ok(false);
+        };
+        self.log_deletion(offset);
+        if event.is_deleted {
+            return Ok(true);
+        }
+        let target = Target {
+            rooms: event.rooms.iter().map(ToString::to_string).collect(),
+            except: Vec::new(),
+        };
+        let notice = json!([DELETED, { "offset": offset.to_string() }]).to_string();
+        let publish = self.publish(target).emit_raw(notice, Vec::new());
+        let deletion = publish.deleting(command_offset(offset));
+        match deletion.start_checking_memory().await? {
+            Ok(_) => Ok(true),
+            Err(OperationError::Gone) => Ok(false),
+            Err(error) => Err(self.refusal(error)),
+        }
+    }
+
+    /// An operator needs these lines to repeat deletions after a restore.
+    fn log_deletion(&self, offset: Offset) {
+        tracing::info!(namespace = ?self.namespace, %offset, "deleting an event");
     }
 }

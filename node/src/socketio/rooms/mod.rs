@@ -3,6 +3,7 @@
 //! - `query`: reads sockets, rooms and members.
 //! - `synchronous`: the same reads for applications, from this node's replica.
 //! - `history`: reads a room's events in pages.
+//! - `single_event`: reads one event by its offset.
 //! - `page_fit`: fits a page of history to what its client can receive.
 //! - `join_replay`: joins with a starting point.
 //! - `boundary`: offsets that lie between two events.
@@ -20,4 +21,5 @@ mod page_memory;
 pub(super) mod query;
 pub(super) mod room_token;
 pub(super) mod roster;
+mod single_event;
 mod synchronous;

@@ -55,6 +55,7 @@ impl Wire for OpResult {
                 Refusal::RevocationsFull => 18,
                 Refusal::Overloaded => 19,
                 Refusal::Fenced(fence) => 20 + *fence as u8,
+                Refusal::OutOfOrder => 24,
             }),
         }
     }
@@ -95,6 +96,7 @@ impl Wire for OpResult {
             21 => OpResult::Refused(Refusal::Fenced(Fence::Leaving)),
             22 => OpResult::Refused(Refusal::Fenced(Fence::Arriving)),
             23 => OpResult::Refused(Refusal::Fenced(Fence::Elsewhere)),
+            24 => OpResult::Refused(Refusal::OutOfOrder),
             _ => return Err(SnapshotError::Invalid("operation result")),
         })
     }

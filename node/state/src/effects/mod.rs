@@ -316,6 +316,8 @@ pub enum Refusal {
     Overloaded,
     /// The namespace accepts no operations.
     Fenced(Fence),
+    /// A publish that must precede this one has not been applied.
+    OutOfOrder,
 }
 
 /// Which limit ended a durable subscriber.

@@ -34,16 +34,34 @@ impl Source {
         }
     }
 
+    /// The server, on behalf of a user.
+    pub fn on_behalf_of(identity: String, data: Bytes) -> Self {
+        let sender = command::Sender {
+            id: Bytes::new(),
+            identity: Some(identity),
+            data,
+        };
+        Self {
+            by_server: true,
+            sender: sender.encode_to_vec().into(),
+        }
+    }
+
     /// Returns the value of `origin` on the wire.
     pub fn origin(&self) -> &'static str {
         if self.by_server { "server" } else { "client" }
     }
 
-    /// Returns the client that published the event, if it is known.
+    /// Returns the client that published the event, or the user on whose behalf the server did.
     pub fn sender(&self) -> Option<api::Sender> {
         let sender = command::Sender::decode(self.sender.clone()).ok()?;
+        let id = match sender.id[..].try_into() {
+            Ok(id) => SocketId(id).to_string(),
+            Err(_) if self.by_server && sender.identity.is_some() => String::new(),
+            Err(_) => return None,
+        };
         Some(api::Sender {
-            id: SocketId(sender.id[..].try_into().ok()?).to_string(),
+            id,
             identity: sender.identity,
             data: plain::without_undefined(&String::from_utf8_lossy(&sender.data)).into_owned(),
         })
@@ -80,5 +98,13 @@ mod tests {
         for part in [r#""identity":"ada""#, "[12]", &id.to_string()] {
             assert!(json.contains(part), "{json}");
         }
+    }
+
+    #[test]
+    fn an_event_on_behalf_of_a_user_has_the_origin_of_the_server_and_no_socket() {
+        let source = Source::on_behalf_of("ada".into(), Bytes::new());
+        let sender = source.sender().unwrap();
+        let shown = (source.origin(), &*sender.id, sender.identity.as_deref());
+        assert_eq!(shown, ("server", "", Some("ada")));
     }
 }

@@ -192,7 +192,10 @@ impl GroupState {
     fn base_work(&self, operation: &command::Op) -> usize {
         1 + match &operation.kind {
             Some(Kind::Connect(it)) => it.rooms.len(),
-            Some(Kind::Publish(it)) => it.rooms.len() + it.except.len() / LOOKUPS_PER_UNIT,
+            Some(Kind::Publish(it)) => {
+                let lookups = it.except.len() + self.predecessors_of(it).len();
+                it.rooms.len() + lookups / LOOKUPS_PER_UNIT
+            }
             Some(Kind::Join(it)) => it.rooms.len(),
             Some(Kind::Leave(it)) => it.rooms.len(),
             Some(Kind::AcknowledgeAll(it)) => it.except.len(),

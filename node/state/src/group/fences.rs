@@ -34,7 +34,14 @@ impl GroupState {
             self.access.fences().of(&self.sessions.get(&id)?.namespace)
         };
         let of_selector = |it: &Option<Selector>| self.access.fences().of(&it.as_ref()?.namespace);
+        // A moderator may clean up before a namespace is opened again.
+        let of_deletion = |namespace: &str| {
+            let fence = self.access.fences().of(namespace);
+            fence.filter(|fence| *fence != Fence::Closed)
+        };
         match kind {
+            Kind::DeleteEvent(it) => of_deletion(&it.namespace),
+            Kind::Publish(it) if self.deletion_of(it).is_some() => of_deletion(&it.namespace),
             Kind::Connect(it) => self.access.fences().of(&it.namespace),
             Kind::Resume(it) => self.access.fences().of(&it.namespace),
             Kind::Publish(it) => self.access.fences().of(&it.namespace),
@@ -47,12 +54,6 @@ impl GroupState {
             Kind::SocketsJoin(it) => of_selector(&it.sockets),
             Kind::SocketsLeave(it) => of_selector(&it.sockets),
             Kind::DisconnectSockets(it) => of_selector(&it.sockets),
-            // A moderator may clean up before a namespace is opened again.
-            Kind::DeleteEvent(it) => self
-                .access
-                .fences()
-                .of(&it.namespace)
-                .filter(|it| *it != Fence::Closed),
             // These report what has already happened, or concern the whole group.
             Kind::Away(_)
             | Kind::Disconnect(_)

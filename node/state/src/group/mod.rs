@@ -74,7 +74,7 @@ use roomcast_types::ids::{Incarnation, Position};
 use self::batch::decode_batch;
 pub use self::cursors::ACKNOWLEDGE_EXCEPT_MAX;
 pub use self::memory::NamespaceMemory;
-pub use self::publish::KEY_BYTES_MAX;
+pub use self::publish::{AFTER_KEYS_MAX, KEY_BYTES_MAX};
 pub use self::queries::{Counts, Fate, MembersPage, MembersQuery, NamespaceCounts, Payload};
 pub use self::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed,

@@ -5,6 +5,9 @@
 //! unless only a room rule retained the event. Removing the metadata would require a visit to every
 //! session that has left one of the event's rooms. The state no longer needs the payload, so
 //! backups omit it, and an erasure removes it from the disks.
+//!
+//! The notice of a deletion is an ordinary publish that also names the event. Replays, history and
+//! streams therefore carry it like any other event. Two operations would not be atomic.
 
 use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
@@ -14,6 +17,7 @@ use super::GroupState;
 use crate::access::{RevocationExtent, Revoked, token_id};
 use crate::effects::{OpResult, Refusal};
 use crate::features::Feature;
+use crate::retention::EventMeta;
 
 impl GroupState {
     /// Hides an event from all readers. The operation is stale if the namespace retains no event at
@@ -24,19 +28,41 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let is_supported = self.log.has(Feature::UntrustedUsers);
         let offset = delete.offset.filter(|_| is_supported);
-        let offset = offset.ok_or(Refusal::Invalid)?;
+        self.delete_at(&delete.namespace, offset.ok_or(Refusal::Invalid)?)?;
+        Ok(OpResult::Done)
+    }
+
+    /// Returns the event whose deletion a publish announces.
+    pub(super) fn deletion_of(&self, publish: &command::Publish) -> Option<command::Offset> {
+        (publish.deletes).filter(|_| self.log.has(Feature::Moderation))
+    }
+
+    /// Returns a retained or pinned event, even if it is deleted.
+    pub(super) fn event_at(
+        &self,
+        namespace: &str,
+        offset: command::Offset,
+    ) -> Result<&EventMeta, Refusal> {
         let position = Position::new(offset.index, offset.op);
-        let namespace = self.namespaces.get(delete.namespace.as_str());
+        let namespace = self.namespaces.get(namespace);
         let event = namespace.and_then(|namespace| namespace.events.get(position));
-        if event.is_none() || !self.has_offset(offset.epoch, offset.index) {
-            return Err(Refusal::Stale);
-        }
-        self.work.count(event.map_or(0, |event| event.work()));
+        let event = event.filter(|_| self.has_offset(offset.epoch, offset.index));
+        event.ok_or(Refusal::Stale)
+    }
+
+    pub(super) fn delete_at(
+        &mut self,
+        namespace: &str,
+        offset: command::Offset,
+    ) -> Result<(), Refusal> {
+        let event = self.event_at(namespace, offset)?;
+        let (position, work) = (event.position, event.work());
+        self.work.count(work);
         let now_us = self.log.time_us();
-        self.change_namespace(&delete.namespace, |namespace| {
+        self.change_namespace(namespace, |namespace| {
             namespace.transitions().delete(position, now_us)
         });
-        Ok(OpResult::Done)
+        Ok(())
     }
 
     /// Removes a revocation. The operation is stale if no such revocation is in effect.

@@ -37,6 +37,10 @@ const TAG_BYTES: u64 = 3;
 /// The longest idempotency key, in bytes. Every replica stores many keys. Part of the format.
 pub const KEY_BYTES_MAX: usize = 256;
 
+/// The most keys that a publish may name as its predecessors. So many publishes in flight allow 200
+/// per second at a round trip of 320 ms. Part of the format.
+pub const AFTER_KEYS_MAX: usize = 64;
+
 impl EventMeta {
     /// Estimates the size of the publish in the log. The estimate must be at least half the size of
     /// an entry that holds only this publish; otherwise archives of such entries would be rewritten
@@ -61,11 +65,33 @@ impl GroupState {
             return Err(Refusal::TooLarge);
         }
         self.check_targets(&publish)?;
+        self.check_order(&publish, &scope)?;
+        let deletion = self.deletion_of(&publish);
+        if let Some(offset) = deletion
+            && let Some(first) = self.check_notice(&publish, offset)?
+        {
+            return Ok(OpResult::Duplicate { first });
+        }
         self.namespaces
             .check_count(&publish.namespace, &self.settings)?;
         let known = self.namespaces.get(&publish.namespace);
         let pins = known.map_or(0, |namespace| self.pins_for(&publish, namespace));
         self.admit_publish(&publish, &scope, pins)?;
+        if let Some(offset) = deletion {
+            self.delete_at(&publish.namespace, offset)?;
+        }
+        self.add_event(ctx, publish, (scope, pins), effects)
+    }
+
+    /// Applies an admitted publish. Only its idempotency key can still reject it.
+    fn add_event(
+        &mut self,
+        ctx: OpContext,
+        publish: command::Publish,
+        (scope, pins): (KeyScope, u64),
+        effects: &mut Vec<Effect>,
+    ) -> Result<OpResult, Refusal> {
+        let known = self.namespaces.get(&publish.namespace);
         let deposit = known.map_or(0, |namespace| self.deposit_for(&publish, namespace, &scope));
         let pace = self.count_pace();
 
@@ -144,13 +170,54 @@ impl GroupState {
             KeyScope::Identity(identity) => Some(&**identity),
             KeyScope::Server | KeyScope::Session(_) => None,
         };
-        let original = || {
-            let (scope, key) = (scope.clone(), key?.into());
-            let namespace = self.namespaces.get(&publish.namespace)?;
-            namespace.keys.get(&KeyName { scope, key })
-        };
         let admitted = self.admit(&publish.namespace, identity, growth);
-        admitted.or_else(|refusal| original().map(drop).ok_or(refusal))
+        admitted.or_else(|refusal| self.is_retry(publish, scope).then_some(()).ok_or(refusal))
+    }
+
+    fn knows_key(&self, namespace: &str, scope: &KeyScope, key: &str) -> bool {
+        let (scope, key) = (scope.clone(), key.into());
+        let namespace = self.namespaces.get(namespace);
+        namespace.is_some_and(|namespace| namespace.keys.get(&KeyName { scope, key }).is_some())
+    }
+
+    fn is_retry(&self, publish: &command::Publish, scope: &KeyScope) -> bool {
+        let key = publish.key.as_deref();
+        key.is_some_and(|key| self.knows_key(&publish.namespace, scope, key))
+    }
+
+    /// Returns the keys of the publishes that must precede this one.
+    pub(super) fn predecessors_of<'a>(&self, publish: &'a command::Publish) -> &'a [String] {
+        match self.log.has(Feature::PublishOrder) {
+            true => &publish.after_keys,
+            false => &[],
+        }
+    }
+
+    /// A retry is never out of order, because that would say that it was not written.
+    fn check_order(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
+        let keys = self.predecessors_of(publish);
+        if keys.len() > AFTER_KEYS_MAX {
+            return Err(Refusal::Limit);
+        }
+        let is_known = |key: &String| self.knows_key(&publish.namespace, scope, key);
+        match keys.iter().all(is_known) || self.is_retry(publish, scope) {
+            true => Ok(()),
+            false => Err(Refusal::OutOfOrder),
+        }
+    }
+
+    /// Checks the notice of a deletion. Returns the event's position if it is deleted already.
+    fn check_notice(
+        &self,
+        publish: &command::Publish,
+        offset: command::Offset,
+    ) -> Result<Option<Position>, Refusal> {
+        // A key could reject the notice after the deletion, and an ack request is not replayed.
+        if publish.key.is_some() || publish.request.is_some() {
+            return Err(Refusal::Invalid);
+        }
+        let event = self.event_at(&publish.namespace, offset)?;
+        Ok(event.is_deleted.then_some(event.position))
     }
 
     /// Builds the event of a publish, and captures its recipients if they are to acknowledge it.

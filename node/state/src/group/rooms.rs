@@ -17,7 +17,7 @@ use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
 use crate::records::LifecycleKind;
-use crate::sessions::{Closure, OpenInterval, RemovalCause, Session};
+use crate::sessions::{Closure, OpenInterval, RemovalCause, Session, Status};
 use crate::work::LOOKUPS_PER_UNIT;
 
 /// The most target and excluded rooms that one publish may name. Every replica tracks each event in
@@ -339,10 +339,13 @@ impl GroupState {
         let before = session.status.as_deref().map_or(0, <[u8]>::len);
         let added = set.status.len().saturating_sub(before);
         self.admit_to_session(session, footprint::text(added))?;
-        let status = (!set.status.is_empty()).then_some(&*set.status);
-        if session.status.as_deref() != status {
+        let status = (!set.status.is_empty()).then(|| Status {
+            json: Arc::from(&*set.status),
+            at_ms: ctx.wall_ms * u64::from(self.log.has(Feature::StatusTimes)),
+        });
+        if session.status != status {
             let id = session.id;
-            self.sessions.get_mut(&id).status = status.map(Arc::from);
+            self.sessions.get_mut(&id).status = status;
             self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
         }
         Ok(OpResult::Done)

@@ -263,6 +263,10 @@ pub(crate) fn body_digest(publish: &Publish) -> u128 {
         .attachments
         .iter()
         .for_each(|attachment| part(attachment));
+    // A client's sender changes with its session. The server's is the user that it has named.
+    if publish.by_server && !publish.sender.is_empty() {
+        part(&publish.sender);
+    }
     hash.digest128()
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
     out.option(identity.as_ref(), |out, identity| out.text(identity));
     out.bytes(data);
     if out.format.has(Feature::UntrustedUsers) {
-        out.option(status.as_deref(), ValueWriter::bytes);
+        status.put(out);
     }
     out.flag(*recoverable);
     out.position(*connected_at);
@@ -220,7 +220,7 @@ pub(crate) fn read_session(
         identity: from.option(ValueReader::text)?,
         data: Bytes::copy_from_slice(from.bytes()?),
         status: if from.format.has(Feature::UntrustedUsers) {
-            from.option(|from| from.bytes().map(Arc::from))?
+            Wire::get(from)?
         } else {
             None
         },

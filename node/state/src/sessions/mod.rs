@@ -1,6 +1,7 @@
 //! All sessions of a group, their indexes, and the work on them that waits in the backlog.
 //!
 //! - `session`: one session and its memberships.
+//! - `status`: what a client has set for member lists.
 //! - `index`, `by_namespace`: sessions by identity and token, and by namespace.
 //! - `cursors`: how far sessions have acknowledged events.
 //! - `gaps`: whether a session has missed a dropped event.
@@ -22,6 +23,7 @@ mod join_replays;
 mod pins;
 mod removals;
 mod session;
+mod status;
 mod subscribers;
 
 use std::collections::BTreeMap;
@@ -43,6 +45,7 @@ pub(crate) use self::join_replays::ReplayedInterval;
 pub use self::removals::{Removal, RemovalCause};
 pub(crate) use self::session::{CLOSED_INTERVALS_MAX, OpenInterval};
 pub use self::session::{Member, Presence, Session};
+pub use self::status::Status;
 use self::subscribers::EndedByLimit;
 pub(crate) use self::subscribers::{SubscriberName, Subscription};
 use crate::access::{RoomGrant, Token};

@@ -11,6 +11,7 @@ use super::cursors::CursorKey;
 use super::failures::DeliveryFailures;
 use super::join_replays::JoinReplays;
 use super::removals::RemovalList;
+use super::status::Status;
 use super::subscribers::{SubscriberName, Subscription};
 use crate::access::{AllowedRooms, RoomGrant, Token};
 use crate::footprint;
@@ -40,8 +41,8 @@ pub struct Session {
     pub identity: Option<Arc<str>>,
     /// The JSON shown in member lists, or empty.
     pub data: Bytes,
-    /// The unverified JSON that the client has set for member lists.
-    pub status: Option<Arc<[u8]>>,
+    /// What the client has set for member lists.
+    pub status: Option<Status>,
     /// If false, the session ends with its transport.
     pub recoverable: bool,
     /// The position of its connect. Only a join can replay earlier events to it.
@@ -274,6 +275,13 @@ impl Session {
     pub fn rooms_by_right(&self) -> impl Iterator<Item = &Arc<str>> {
         let own = self.open.iter().filter(|interval| !interval.by_server);
         own.map(|interval| &interval.room)
+    }
+
+    /// Whether the session is in a room because the server made it join.
+    #[must_use]
+    pub fn is_assigned_to(&self, room: &str) -> bool {
+        self.find(room)
+            .is_ok_and(|index| self.open[index].by_server)
     }
 
     /// Returns the session's grants, including expired ones, sorted by room.

@@ -122,7 +122,7 @@ impl World {
         let session = self.state.session_by_id(id).expect("the model has it");
         let rooms: BTreeSet<String> = session.rooms().map(|room| room.to_string()).collect();
         assert_eq!(rooms, model.rooms());
-        assert_eq!(session.status.as_deref().unwrap_or_default(), model.status);
+        assert_eq!(session.status, model.status);
         assert_eq!(Some(&rooms), self.told.get(id));
         assert_eq!(self.state.cursor(id), Some(model.cursor), "{id}");
         assert_eq!(session.generation, model.generation);

@@ -7,6 +7,7 @@ mod budgets;
 mod cell;
 mod checks;
 mod compat;
+mod dependent_publishes;
 mod fences;
 mod followers;
 mod footprints;

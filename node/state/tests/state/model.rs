@@ -17,7 +17,7 @@ pub(crate) struct ModelSession {
     pub(crate) namespace: String,
     pub(crate) identity: Option<String>,
     pub(crate) data: Vec<u8>,
-    pub(crate) status: Vec<u8>,
+    pub(crate) status: Option<roomcast_state::Status>,
     pub(crate) recoverable: bool,
     pub(crate) connect: Position,
     /// Its last resume, or zero.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roomcast_proto::command::{self, op::Kind, resume::Offset};
-use roomcast_state::{OpResult, Refusal, ResumeRefusal, Verdict};
+use roomcast_state::{OpResult, Refusal, ResumeRefusal, Status, Verdict};
 use roomcast_types::ids::{Pid, Position, SocketId};
 
 use crate::model::{Model, ModelEvent, ModelKey, ModelSession};
@@ -12,6 +12,12 @@ use crate::model_shares::Charge;
 
 /// Namespace, identity and name of a durable subscriber.
 type Key = (String, Option<String>, String);
+
+/// The fields that must be equal if a publish repeats a key.
+fn keyed_body(publish: &command::Publish) -> Vec<u8> {
+    let target = (&publish.rooms, &publish.except);
+    format!("{:?}", (target, &publish.event, &publish.attachments)).into_bytes()
+}
 
 impl Model {
     /// One operation of an accepted batch.
@@ -63,10 +69,7 @@ impl Model {
             }
             Kind::TrimReplay(_) => unreachable!("`join_replays` covers this operation"),
             Kind::Trial(trial) => self.trial(incarnation, trial),
-            Kind::SetStatus(set) => self.owned(incarnation, &set.socket).map(|id| {
-                self.sessions.get_mut(&id).expect("owned").status = set.status.to_vec();
-                OpResult::Done
-            }),
+            Kind::SetStatus(set) => self.set_status(incarnation, at, set),
             Kind::SetData(set) => {
                 let id = SocketId(set.socket_id.as_ref().try_into().expect("16 bytes"));
                 let session = self.sessions.get_mut(&id);
@@ -85,6 +88,21 @@ impl Model {
         self.note(at, &before, &ending(op));
         self.judge();
         outcome.unwrap_or_else(OpResult::Refused)
+    }
+
+    fn set_status(
+        &mut self,
+        incarnation: u64,
+        at: Position,
+        set: &command::SetStatus,
+    ) -> Result<OpResult, Refusal> {
+        let id = self.owned(incarnation, &set.socket)?;
+        let status = (!set.status.is_empty()).then(|| Status {
+            json: set.status.to_vec().into(),
+            at_ms: 1_000_000 + at.index,
+        });
+        self.sessions.get_mut(&id).expect("owned").status = status;
+        Ok(OpResult::Done)
     }
 
     /// A resume finds its session as the backlog would have left it.
@@ -229,7 +247,7 @@ impl Model {
             namespace: connect.namespace.clone(),
             identity: connect.identity.clone(),
             data: connect.data.to_vec(),
-            status: Vec::new(),
+            status: None,
             recoverable: connect.recoverable,
             connect: at,
             resumed: Position::ZERO,
@@ -372,6 +390,35 @@ impl Model {
         })
     }
 
+    fn check_order(&self, publish: &command::Publish, scope: &str) -> Result<(), Refusal> {
+        let is_known = |key: &String| {
+            let name = (publish.namespace.clone(), scope.to_owned(), key.clone());
+            self.keys.iter().any(|known| known.name == name)
+        };
+        let is_in_order = publish.after_keys.iter().all(is_known);
+        match is_in_order || publish.key.as_ref().is_some_and(is_known) {
+            true => Ok(()),
+            false => Err(Refusal::OutOfOrder),
+        }
+    }
+
+    /// Deletes the event of a notice. Returns its position if it was deleted already.
+    fn delete_announced(
+        &mut self,
+        publish: &command::Publish,
+    ) -> Result<Option<Position>, Refusal> {
+        let Some(offset) = publish.deletes else {
+            return Ok(None);
+        };
+        let at = Position::new(offset.index, offset.op);
+        let was_deleted = self.events.iter().any(|it| it.position == at && it.deleted);
+        self.delete(&command::DeleteEvent {
+            namespace: publish.namespace.clone(),
+            offset: publish.deletes,
+        })?;
+        Ok(was_deleted.then_some(at))
+    }
+
     fn publish(
         &mut self,
         incarnation: u64,
@@ -384,7 +431,13 @@ impl Model {
         if bytes > u64::from(self.settings.event_bytes_max) {
             return Err(Refusal::TooLarge);
         }
-        self.check_namespace_count(&publish.namespace)?;
+        self.check_order(publish, &scope)?;
+        if let Some(first) = self.delete_announced(publish)? {
+            return Ok(OpResult::Duplicate { first });
+        }
+        if publish.deletes.is_none() {
+            self.check_namespace_count(&publish.namespace)?;
+        }
         self.create(&publish.namespace, None);
         let charge = Charge {
             owner,
@@ -394,16 +447,7 @@ impl Model {
         };
         if let Some(key) = &publish.key {
             let name = (publish.namespace.clone(), scope, key.clone());
-            let body = format!(
-                "{:?}",
-                (
-                    &publish.rooms,
-                    &publish.except,
-                    &publish.event,
-                    &publish.attachments
-                )
-            );
-            let body = body.into_bytes();
+            let body = keyed_body(publish);
             match self.keys.iter().find(|key| key.name == name) {
                 Some(key) if key.body == body => {
                     return Ok(OpResult::Duplicate { first: key.first });

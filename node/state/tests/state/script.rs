@@ -229,6 +229,8 @@ pub(crate) fn operation(line: &str) -> command::Op {
             rooms: words.rooms("to"),
             except: words.rooms("except"),
             key: words.value("key").map(str::to_owned),
+            after_keys: words.rooms("after"),
+            deletes: words.value("deletes").map(offset),
             request: words.number("request"),
             attachments: words
                 .value("file")

@@ -267,13 +267,22 @@ impl World {
     fn delete(&self, act: &Act) -> Kind {
         let event = self.model.events.iter().rev().nth(act.pick);
         let at = event.map(|event| event.position).unwrap_or_default();
-        Kind::DeleteEvent(command::DeleteEvent {
-            namespace: NAMESPACES[usize::from(act.odd)].to_owned(),
-            offset: Some(command::Offset {
-                epoch: self.some_epoch(act),
-                index: at.index,
-                op: at.op,
-            }),
+        let namespace = NAMESPACES[usize::from(act.odd)].to_owned();
+        let offset = Some(command::Offset {
+            epoch: self.some_epoch(act),
+            index: at.index,
+            op: at.op,
+        });
+        if act.number % 5 < 3 {
+            return Kind::DeleteEvent(command::DeleteEvent { namespace, offset });
+        }
+        Kind::Publish(command::Publish {
+            namespace,
+            rooms: event.map(|event| event.rooms.clone()).unwrap_or_default(),
+            event: Bytes::from_static(b"deleted"),
+            by_server: true,
+            deletes: offset,
+            ..command::Publish::default()
         })
     }
 
@@ -521,6 +530,7 @@ fn publish(
         None if act.number % 12 == 3 => Vec::new(),
         None => rooms,
     };
+    let predecessors = usize::from(act.number % 7 == 2) * (1 + usize::from(act.odd));
     Kind::Publish(command::Publish {
         socket: socket.filter(|_| !act.number.is_multiple_of(4)),
         namespace,
@@ -537,5 +547,7 @@ fn publish(
         omitted: None,
         by_server: false,
         sender: vec![0; act.pick % 3].into(),
+        after_keys: Vec::from_iter((0..predecessors).map(|n| format!("k{}", (act.pick + n) % 3))),
+        deletes: None,
     })
 }

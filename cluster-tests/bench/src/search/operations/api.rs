@@ -90,9 +90,18 @@ pub(super) const ALL: &[Op] = &[
     Op::new("POST /v1/delete-event", "", |turn| {
         let publish = to_team(turn).action;
         let publish = publish.adding(1 + turn.size(D::EventRooms));
-        vec![publish, Action::DeletePublished.into()]
+        let notify = turn.number % 2 == 1;
+        let deletion = Action::DeletePublished { notify };
+        let notice = u64::from(notify) * (1 + turn.size(D::EventRooms));
+        vec![publish, deletion.adding(notice)]
     })
     .drawn(2, Room, EVENT),
+    Op::new("GET /v1/event", "", |turn| {
+        let publish = to_team(turn).action;
+        let publish = publish.adding(1 + turn.size(D::EventRooms));
+        vec![publish, Action::ReadPublished.into()]
+    })
+    .drawn(1, Room, EVENT),
     Op::new("GET /v1/sockets", "", |turn| list(turn, "sockets")).drawn(3, Page, LISTING),
     Op::new("GET /v1/members", "", |turn| {
         get(format!(

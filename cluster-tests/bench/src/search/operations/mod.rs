@@ -31,7 +31,11 @@ pub(super) enum Action {
     Get(String),
     Post(&'static str, String),
     /// Deletes the event that the previous request has published.
-    DeletePublished,
+    DeletePublished {
+        notify: bool,
+    },
+    /// Reads the event that the previous request has published.
+    ReadPublished,
     /// Opens an event stream, which stays open.
     Follow(String),
 }

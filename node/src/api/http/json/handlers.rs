@@ -185,3 +185,11 @@ pub(super) async fn history(
 ) -> JsonResult<responses::History> {
     respond(operations.history(query::history(raw_query)?).await)
 }
+
+pub(super) async fn event(
+    Permitted(operations): Permitted,
+    raw_query: RawQuery,
+) -> JsonResult<responses::StoredEvent> {
+    let (namespace, offset) = query::event(raw_query)?;
+    respond(operations.event(namespace, &offset).await)
+}

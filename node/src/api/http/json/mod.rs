@@ -74,6 +74,7 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/members", get(handlers::members)),
         ("/v1/rooms", get(handlers::rooms)),
         ("/v1/history", get(handlers::history)),
+        ("/v1/event", get(handlers::event)),
         (follow::PATH, get(follow::follow)),
         ("/v1/renew-tokens", post(handlers::renew_tokens)),
         ("/v1/close-namespaces", post(fences::close_namespaces)),

@@ -73,7 +73,16 @@ pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError>
         from,
         before: query.text("before")?,
         limit: query.limit()?,
+        event: String::new(),
     };
+    query.end()?;
+    Ok(request)
+}
+
+/// Returns the namespace and the offset.
+pub(super) fn event(given: RawQuery) -> Result<(String, String), HttpError> {
+    let mut query = Parameters::of(given)?;
+    let request = (query.text("namespace")?, query.text("offset")?);
     query.end()?;
     Ok(request)
 }

@@ -75,6 +75,20 @@ pub(super) struct Publish {
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::OrAbsent<Class>"))]
     class: Class,
+    /// Publishes on behalf of this user. Readers get the sender with the origin "server" and an
+    /// empty socket ID.
+    #[serde(default)]
+    sender: Option<OnBehalfOf>,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+struct OnBehalfOf {
+    #[cfg_attr(test, schemars(with = "schemas::Name"))]
+    identity: Name,
+    /// Any JSON of at most 4,096 bytes, like the `data` claim of the user's token.
+    data: Option<Raw>,
 }
 
 #[derive(Deserialize)]
@@ -248,6 +262,10 @@ pub(super) struct DeleteEvent {
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::RequestOffset"))]
     offset: String,
+    /// Also publish `roomcast:deleted` to the event's rooms. Both happen, or neither does.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
+    notify: bool,
 }
 
 #[derive(Deserialize)]
@@ -294,6 +312,11 @@ impl TryFrom<Publish> for api::PublishRequest {
             event: event(publish.event, publish.args, &publish.attachments)?,
             class: publish.class as i32,
             key: publish.key,
+            sender: publish.sender.map(|user| api::Sender {
+                id: String::new(),
+                identity: Some(user.identity.0),
+                data: into_text(user.data),
+            }),
         })
     }
 }
@@ -400,8 +423,12 @@ impl TryFrom<LiftRevocation> for api::LiftRevocationRequest {
 }
 
 impl From<DeleteEvent> for api::DeleteEventRequest {
-    fn from(DeleteEvent { namespace, offset }: DeleteEvent) -> Self {
-        Self { namespace, offset }
+    fn from(delete: DeleteEvent) -> Self {
+        Self {
+            namespace: delete.namespace,
+            offset: delete.offset,
+            notify: delete.notify,
+        }
     }
 }
 

@@ -218,6 +218,14 @@ pub(super) struct History {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct StoredEvent {
+    ok: bool,
+    #[serde(flatten)]
+    event: Logged,
+}
+
+#[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct Logged {
     #[cfg_attr(test, schemars(with = "schemas::Offset"))]
@@ -234,7 +242,8 @@ struct Logged {
     except: Vec<String>,
     #[cfg_attr(test, schemars(extend("enum" = ["client", "server"])))]
     origin: String,
-    /// The client that published the event, as it was at that time.
+    /// The client that published the event, as it was at that time. With the origin "server", it is
+    /// the user on whose behalf the server has published.
     sender: Option<Sender>,
 }
 
@@ -413,25 +422,37 @@ impl From<api::RoomsResponse> for Rooms {
     }
 }
 
-impl From<api::HistoryResponse> for History {
-    fn from(page: api::HistoryResponse) -> Self {
-        let events = page.events.into_iter().map(|logged| {
-            let event = logged.event.unwrap_or_default();
-            Logged {
-                offset: logged.offset,
-                event: event.name,
-                args: raw(event.args),
-                attachments: encoded(&event.attachments),
-                at: logged.at,
-                rooms: logged.rooms,
-                except: logged.except,
-                origin: logged.origin,
-                sender: logged.sender.map(Sender::from),
-            }
-        });
+impl From<api::history_response::Logged> for Logged {
+    fn from(logged: api::history_response::Logged) -> Self {
+        let event = logged.event.unwrap_or_default();
+        Self {
+            offset: logged.offset,
+            event: event.name,
+            args: raw(event.args),
+            attachments: encoded(&event.attachments),
+            at: logged.at,
+            rooms: logged.rooms,
+            except: logged.except,
+            origin: logged.origin,
+            sender: logged.sender.map(Sender::from),
+        }
+    }
+}
+
+impl From<api::history_response::Logged> for StoredEvent {
+    fn from(logged: api::history_response::Logged) -> Self {
         Self {
             ok: true,
-            events: events.collect(),
+            event: logged.into(),
+        }
+    }
+}
+
+impl From<api::HistoryResponse> for History {
+    fn from(page: api::HistoryResponse) -> Self {
+        Self {
+            ok: true,
+            events: page.events.into_iter().map(Logged::from).collect(),
             complete: page.complete,
             more: page.more,
             offset: page.offset,

@@ -175,6 +175,35 @@ impl Replay {
     }
 }
 
+/// Finds a retained or pinned event. Replicas know this query from feature level 10.
+#[derive(Debug, Clone)]
+pub struct FindEvent {
+    pub namespace: Arc<str>,
+    pub position: Position,
+}
+
+/// The result of [`FindEvent`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundEvent {
+    /// The target rooms. Empty means the whole namespace.
+    pub rooms: Vec<Arc<str>>,
+    pub is_deleted: bool,
+}
+
+wire_struct! { FindEvent { namespace, position } }
+wire_struct! { FoundEvent { rooms, is_deleted } }
+
+impl FindEvent {
+    pub(super) fn read(&self, state: &GroupState) -> Option<FoundEvent> {
+        let namespace = state.namespaces.get(&self.namespace)?;
+        let event = namespace.events.get(self.position)?;
+        Some(FoundEvent {
+            rooms: event.rooms.iter().cloned().collect(),
+            is_deleted: event.is_deleted,
+        })
+    }
+}
+
 /// Finds a page of [`GroupState::room_events`].
 #[derive(Debug, Clone)]
 pub struct RoomHistory {

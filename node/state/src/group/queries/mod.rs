@@ -35,10 +35,11 @@ use crate::access::{RevocationExtent, Revoked};
 use crate::fences::Fences;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::records::LifecycleRecord;
-use crate::sessions::Session;
+use crate::sessions::{Session, Status};
 pub use counts::{Counts, NamespaceCounts, NamespaceUsage};
 pub use events::{
-    Fate, HistoryBefore, Replay, ReplayPage, RoomHistory, Stream, StreamFrom, StreamPage,
+    Fate, FindEvent, FoundEvent, HistoryBefore, Replay, ReplayPage, RoomHistory, Stream,
+    StreamFrom, StreamPage,
 };
 pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
@@ -183,7 +184,7 @@ queries! {
     4 => IsRevoked: bool,
     5 => RevocationOf: Option<RevocationExtent>,
     6 => Revocations: Vec<(Revoked, u64, u64)>,
-    7 => RoomMembers: (MembersPage, Vec<Option<Arc<[u8]>>>),
+    7 => RoomMembers: (MembersPage, Vec<Option<Status>>),
     8 => RoomNames: Vec<(Arc<str>, usize)>,
     9 => ExistingRooms: (usize, Vec<bool>),
     10 => Inhabited: Vec<Arc<str>>,
@@ -191,6 +192,7 @@ queries! {
     12 => RoomHistory: HistoryPage,
     13 => HistoryBefore: HistoryPage,
     14 => Stream: StreamPage,
+    15 => FindEvent: Option<FoundEvent>,
     64 => RoomChanges: RoomUpdate,
     65 => ChangedMembers: Option<Vec<SocketId>>,
     66 => ChangedRooms: Option<Vec<u64>>,

@@ -14,7 +14,7 @@ use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
 use crate::records::LifecycleKind;
-use crate::sessions::{Member, Session};
+use crate::sessions::{Member, Session, Status};
 
 /// The most lifecycle records that are searched for the changes of one room: this number, plus
 /// [`SEARCHED_PER_MEMBER`] for each member. Beyond that, listing the members is cheaper. Otherwise
@@ -82,7 +82,7 @@ impl GroupState {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RosterMember {
     pub member: Member,
-    pub status: Option<Arc<[u8]>>,
+    pub status: Option<Status>,
 }
 
 wire_struct! { RosterMember { member, status } }
@@ -120,7 +120,7 @@ pub struct RoomMembers {
 wire_struct! { RoomMembers { namespace, room, after, limit, bytes_max, include_away } }
 
 impl RoomMembers {
-    pub(super) fn read(&self, state: &GroupState) -> (MembersPage, Vec<Option<Arc<[u8]>>>) {
+    pub(super) fn read(&self, state: &GroupState) -> (MembersPage, Vec<Option<Status>>) {
         let mut page = state.members(&MembersQuery {
             namespace: &self.namespace,
             room: Some(&self.room),

@@ -102,6 +102,7 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<responses::Members>();
     generator.subschema_for::<responses::Rooms>();
     generator.subschema_for::<responses::History>();
+    generator.subschema_for::<responses::StoredEvent>();
     generator.subschema_for::<fences::Released>();
     generator.subschema_for::<fences::Fences>();
     generator.take_definitions(true)
