@@ -2,7 +2,7 @@
 
 ##@ Searches for faults
 
-.PHONY: soak soak-program load-search sim-planted fuzz fuzz-inputs api-fuzz web-search differential differential-life mutants
+.PHONY: soak soak-program load-search sim-planted fuzz fuzz-inputs api-fuzz web-search web-rate differential differential-life mutants
 
 soak: soak-program js-client balancers ## Inject random faults for MINUTES=5; no event may be lost, duplicated or reordered. KINDS=kill,pause selects faults
 	ROOMCAST_BIN=$(TESTED_BIN) MINUTES=$(MINUTES) $(TARGET)/debug/soak
@@ -33,6 +33,9 @@ api-fuzz: build $(VENV)/ready ## Fuzz the HTTP API from its own document, EXAMPL
 
 web-search: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Run PROGRAMS=2000 random programs with @roomcast/client, from SEED
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) PROGRAMS=$(or $(PROGRAMS),2000) node test/search.test.mjs
+
+web-rate: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Measure RATE=200 publishes per second of @roomcast/client through a killed node
+	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node test/publish-rate.mjs
 
 differential: release-binary $(NODE_BACKEND)/dist/ready ## Compare @roomcast/backend with Socket.IO in PROGRAMS random applications, from SEED
 	cd $(NODE_BACKEND) && ROOMCAST_BIN=$(RELEASE_BIN) node test/differential.test.mjs

@@ -3,6 +3,8 @@ import { spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -60,6 +62,8 @@ export class Cluster {
   nodes = [];
   /** Ports of its block that no node uses. @type {number[]} */
   sparePorts = [];
+  /** The certificate of the CA, if the client ports use TLS. @type {string | undefined} */
+  ca;
   dir = mkdtempSync(join(tmpdir(), "roomcast-test-"));
   /** @type {ChildProcess[]} */
   #children = [];
@@ -158,7 +162,11 @@ class Node {
     const cluster = this.#cluster;
     const child = cluster.spawn([...cluster.command, ...this.identity, "--client-addr", this.client, "--api-addr", this.api]);
     this.process = child;
-    const isReady = () => globalThis.fetch(`${this.url}/readyz`).then(({ ok }) => ok, () => false);
+    const isReady = () => new Promise((resolve) => {
+      const { ca } = cluster;
+      const request = ca ? https.get(`https://${this.client}/readyz`, { ca, agent: false }) : http.get(`${this.url}/readyz`, { agent: false });
+      request.on("error", () => resolve(false)).on("response", (response) => resolve(response.resume().statusCode === 200));
+    });
     for (const deadline = Date.now() + READY_WITHIN_MS; !await isReady(); await sleep(25)) {
       if (child.exitCode !== null || Date.now() > deadline) {
         const reason = child.exitCode === null ? "is not ready" : `exited with code ${child.exitCode}`;

@@ -11,7 +11,7 @@ import { openSubscription } from "./subscription.js";
 import type {
   AnyEvents, ClientOptions, ConnectionState, PresenceState, PublishOptions, RoomOptions, Rooms, RoomStore, Store, SubscribeOptions, Subscription,
 } from "./types.js";
-import { type Arguments, roomList, snapshot } from "./wire.js";
+import { type Arguments, roomList, type Snapshot, snapshot } from "./wire.js";
 
 const eventArguments = (name: string, data: unknown) => (data === undefined ? [name] : [name, data]);
 
@@ -104,7 +104,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /** Sends an event to the application's backend, which handles it at most once. Returns the acknowledgement, or throws its error. */
   call(name: string, ...args: unknown[]): Promise<unknown> {
-    return this.#write(args, ({ connection }, scope, copy) => request(connection, scope, name, copy, { canRepeat: () => false, isCustom: true }));
+    return this.#write(args, ({ connection }, scope, copy) => request(connection, scope, name, () => copy, { canRepeat: () => false, isCustom: true }));
   }
 
   /** Connects before the first use. */
@@ -126,9 +126,9 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   };
 
   /** Runs a request with a copy of its arguments. The timeout includes the wait at the gate. */
-  #write<Reply>(args: unknown[], send: (parts: Parts, scope: Scope, args: unknown[]) => Promise<Reply>, signal?: AbortSignal): Promise<Reply> {
+  #write<Reply>(args: unknown[], send: (parts: Parts, scope: Scope, copy: Snapshot) => Promise<Reply>, signal?: AbortSignal): Promise<Reply> {
     return withTimeout(this.#options, undefined, async (scope) => {
-      const [copy] = snapshot(args);
+      const copy = snapshot(args);
       scope.listen(signal, "abort", () => scope.end());
       return await scope.wait<Promise<Reply>>((resolve) => {
         const start = (parts: Parts) => {

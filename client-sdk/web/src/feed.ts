@@ -6,7 +6,7 @@ import type { Progress } from "./progress.js";
 import { withTimeout } from "./request.js";
 import { backoff, ignore, Scope } from "./scope.js";
 import type { Page, SubscribeOptions } from "./types.js";
-import { type Entry, isAfter, isOffset, isSameEpoch } from "./wire.js";
+import { deletedId, type Entry, isAfter, isOffset, isSameEpoch } from "./wire.js";
 
 /** Further events are read from the history after the handler has caught up. */
 const QUEUE_EVENTS_MAX = 1024;
@@ -37,6 +37,8 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   const scope = new Scope(connection.scope);
   const queue: (Entry | Backlog)[] = [];
   const { gaps } = progress;
+  /** The IDs of the events that were deleted during the current `loadOlder`. Its page may still have them. */
+  let deleted: Set<string> | undefined;
   let hasDrained = false;
   let isPersisted = false;
   let isDraining = false;
@@ -46,7 +48,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   scope.onEnd(() => (queue.length = 0));
   const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true, isReading: false };
   let paging: Promise<unknown> = feed.ready.catch(ignore);
-  const membership: Membership = new Membership(connection, scope, rooms, {
+  const membership: Membership = new Membership(memberships, scope, rooms, {
     joining: pause,
     joined: (through) => enqueue({ through }),
     // The new link may lead to a restored log, in which the end of a backlog has no meaning.
@@ -61,7 +63,10 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
     const page = withTimeout(connection.options, scope, async (call) => {
       checkCount("count", count, 1);
       await call.wait<unknown>((resolve) => earlier.then(resolve));
-      const { events, more, complete, holes, offset } = await readBackward(membership, call, rooms, progress.oldest ?? "", count);
+      const stale = (deleted = new Set());
+      call.onEnd(() => deleted === stale && (deleted = undefined));
+      const { events: entries, more, complete, holes, offset } = await readBackward(membership, call, rooms, progress.oldest ?? "", count);
+      const events = entries.filter((entry) => !stale.has(entry.offset));
       progress.oldest = offset;
       feed.hasOlder = more;
       return { events: events.flatMap((entry) => connection.accept(entry, rooms) ?? []), more, complete, holes };
@@ -131,7 +136,14 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   function handle(entry: Entry): Promise<void> | void {
     const finish = () => advance(entry.offset, entry.rooms);
-    return deliver("onEvent", entry)?.then(finish) ?? finish();
+    const id = deletedId(entry);
+    return (id ? announce(id, entry) : deliver("onEvent", entry))?.then(finish) ?? finish();
+  }
+
+  function announce(id: string, notice: Entry): Promise<unknown> | undefined {
+    deleted?.add(id);
+    scope.check();
+    return guard("onDelete", () => options.onDelete?.({ id, rooms: notice.rooms.filter((room) => rooms.includes(room)) }), connection.report);
   }
 
   function advance(offset: string, changed?: string[]): void {

@@ -3,7 +3,7 @@
 import { hasCode } from "./errors.js";
 import type { Membership } from "./membership.js";
 import type { Scope } from "./scope.js";
-import { compare, type Entry, isAfter } from "./wire.js";
+import { compare, deletedId, type Entry, isAfter } from "./wire.js";
 
 const PAGE_EVENTS_MAX = 500;
 /** Three lost links reduce the largest page to one event. */
@@ -107,14 +107,19 @@ async function readPages(membership: Membership, scope: Scope, rooms: string[], 
   const result = { events: [] as Entry[], more: true, offset: before };
   const incomplete = new Set<string>();
   const holes = new Set<string>();
+  /** The notices of deletions are skipped. The pages grow with their number, so that a long run of them needs few requests. */
+  let notices = 0;
   while (result.more && result.events.length < count) {
-    const limit = Math.min(count - result.events.length, PAGE_EVENTS_MAX);
+    const wanted = count - result.events.length;
+    const limit = Math.min(wanted + notices, PAGE_EVENTS_MAX);
     const pages = await Promise.all(rooms.map(async (room) => ({ ...(await readPage(membership, scope, room, { before: result.offset }, limit)), room })));
     // Before this offset, a room has events that no page contains.
     const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
-    const known = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
-    const taken = known.slice(-limit);
-    const isCut = known.length > limit;
+    const entries = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
+    const known = entries.filter((entry) => !deletedId(entry));
+    const taken = known.slice(-wanted);
+    const isCut = known.length > wanted;
+    notices += entries.length - known.length;
     result.events.unshift(...taken);
     for (const { room, complete, more } of pages) if (!complete) (more ? holes : incomplete).add(room);
     result.more = isCut || !!floor;

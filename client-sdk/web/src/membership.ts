@@ -1,5 +1,6 @@
 import type { Connection } from "./connection.js";
 import { guard, hasCode, RoomcastError } from "./errors.js";
+import { Ownership } from "./ownership.js";
 import { request, type RequestOptions } from "./request.js";
 import { ignore, Scope } from "./scope.js";
 import { fetchToken, retryStale } from "./tokens.js";
@@ -12,6 +13,12 @@ const RENEWAL_MS_MIN = 500;
 interface Skipped {
   rooms: string[];
   offset?: string;
+}
+
+interface Joined {
+  offset: string;
+  /** The client may not join the room, but the server has put the session into it. */
+  assigned?: boolean;
 }
 
 export interface MembershipObserver {
@@ -32,11 +39,20 @@ export class Membership {
   /** The server's time until which each room token is certain to be valid. */
   readonly #deadlines = new Map<string, number>();
 
-  constructor(readonly connection: Connection, readonly scope: Scope, readonly rooms: string[], readonly observer: MembershipObserver) {
+  readonly connection: Connection;
+  readonly #ownership: Ownership;
+
+  constructor({ connection, ownership }: Memberships, readonly scope: Scope, readonly rooms: string[], readonly observer: MembershipObserver) {
+    this.connection = connection;
+    this.#ownership = ownership;
     // A membership that starts after the CONNECT needs its own join, or it would receive earlier events.
     let named: string[] = [];
     scope.add(connection.observers, {
-      connecting: () => (named = rooms.filter((room) => !this.#needsToken(room))),
+      connecting: () => {
+        named = rooms.filter((room) => !this.#needsToken(room));
+        for (const room of named) ownership.request(room);
+        return named;
+      },
       connected: (session) => {
         const lost = rooms.filter((room) => !session.rooms?.includes(room) && !session.removed?.includes(room));
         if (!session.recovered || !this.isJoined) this.join([], named.filter((room) => session.rooms?.includes(room)), session.offset);
@@ -80,8 +96,10 @@ export class Membership {
       this.connection.wake();
     };
     for (const room of this.rooms) {
-      if (offset && granted.includes(room)) acknowledged({ offset });
-      else this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
+      if (offset && granted.includes(room)) {
+        this.#ownership.take(room);
+        acknowledged({ offset });
+      } else this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.scope.end(error));
     }
   }
 
@@ -113,7 +131,17 @@ export class Membership {
   /** Joins one room. With a room token, it joins again after half of each token's time. */
   async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
     const { connection } = this;
-    const plainJoin = () => request(connection, term, "join", [room], { acknowledged: joined });
+    const ownership = this.#ownership;
+    let reject: () => void;
+    const plainJoin = () => request<Joined>(connection, term, "join", [room], {
+      sending: () => (reject = ownership.request(room)),
+      failed: ({ code }) => code === "forbidden" && reject(),
+      acknowledged(reply) {
+        if (reply.assigned) ownership.release(room);
+        else ownership.take(room);
+        joined(reply);
+      },
+    });
     const rejected = connection.token;
     const needsToken = this.#needsToken(room);
     try {
@@ -137,7 +165,7 @@ export class Membership {
         this.#deadlines.set(room, deadline);
         if (!isRenewal) joined(reply);
       };
-      await request(connection, term, "join", [room, { token: token.text }], { acknowledged });
+      await request(connection, term, "join", [room, { token: token.text }], { sending: () => ownership.take(room), acknowledged });
       return deadline;
     };
     for (let isRenewal = false; ; isRenewal = true) {
@@ -148,10 +176,11 @@ export class Membership {
   }
 }
 
-/** All memberships of a client. The session leaves a room after its last membership has ended. */
+/** All memberships of a client. The session leaves a room that the client has joined after its last membership has ended. */
 export class Memberships {
   readonly #byRoom = new Map<string, Set<Membership>>();
   readonly #leaving = new Map<string, Scope>();
+  readonly ownership = new Ownership();
 
   constructor(readonly connection: Connection) {}
 
@@ -175,12 +204,23 @@ export class Memberships {
   }
 
   #leave(room: string): void {
-    const scope = new Scope(this.connection.scope);
+    const { connection, ownership } = this;
     this.#byRoom.delete(room);
+    if (!ownership.isPossible(room)) return;
+    const scope = new Scope(connection.scope);
+    const finish = () => {
+      if (!scope.reason) ownership.release(room);
+      scope.end();
+    };
+    const leave = async () => {
+      // The result of a join is unknown. A second one shows whether the server has assigned the room.
+      const isAssigned = !ownership.isCertain(room) && (await request<Joined>(connection, scope, "join", [room])).assigned;
+      if (!isAssigned) await request(connection, scope, "leave", [room]);
+    };
     this.#leaving.set(room, scope);
     scope.onEnd(() => this.#leaving.delete(room));
-    scope.add(this.connection.observers, { connected: (session) => session.rooms?.includes(room) || scope.end() });
+    scope.add(connection.observers, { connected: (session) => session.rooms?.includes(room) || finish() });
     // The policy can forbid the leave. The room's events then have no receiver.
-    void request(this.connection, scope, "leave", [room]).catch(ignore).finally(scope.end);
+    void leave().catch(ignore).finally(finish);
   }
 }

@@ -8,6 +8,9 @@ import type { Member, PresenceState, Store, User } from "./types.js";
 
 export const EMPTY_PRESENCE: PresenceState<never, never> = { members: [], users: [], ready: false };
 
+/** `status_at` is the server's time of the status. A server before version 0.4 sends none. */
+type WireMember = Member & { status_at?: number };
+
 /** A page of members, or a diff. */
 interface Changes {
   room?: string;
@@ -15,19 +18,23 @@ interface Changes {
   offset: string;
   more?: boolean;
   next?: string | null;
-  members?: Member[];
-  join?: Member[];
+  members?: WireMember[];
+  join?: WireMember[];
   leave?: string[];
   away?: string[];
   back?: string[];
-  update?: Member[];
+  update?: WireMember[];
 }
 
-function apply(sockets: Map<string, Member>, changes: Changes): void {
-  const put = ({ id, identity = null, data = null, state, status }: Member) => sockets.set(id, { id, identity, data, state, status: status ?? undefined });
-  const change = (id: string, fields: Partial<Member>) => {
-    const member = sockets.get(id);
-    if (member) put({ ...member, ...fields });
+/** Each socket's member, and the time of its status. */
+type Sockets = Map<string, [member: Member, statusAt: number]>;
+
+function apply(sockets: Sockets, changes: Changes): void {
+  const put = ({ id, identity = null, data = null, state, status, status_at = 0 }: WireMember) =>
+    sockets.set(id, [{ id, identity, data, state, status: status ?? undefined }, status === null ? 0 : status_at]);
+  const change = (id: string, fields: Partial<WireMember>) => {
+    const [member, status_at] = sockets.get(id) ?? [];
+    if (member) put({ ...member, status_at, ...fields });
   };
   changes.leave?.forEach((id) => sockets.delete(id));
   (changes.members ?? changes.join)?.forEach(put);
@@ -40,8 +47,10 @@ const order = (a: string, b: string) => +(a > b) - +(a < b);
 const rank = ({ state, status }: Member) => 2 * +(state === "away") + +(status === undefined);
 
 /** The result depends only on the members, so that all clients show the same. */
-function list(sockets: Map<string, Member>): PresenceState {
-  const members = [...sockets.values()].sort((a, b) => order(a.identity ?? "", b.identity ?? "") || rank(a) - rank(b) || order(a.id, b.id));
+function list(sockets: Sockets): PresenceState {
+  const members = [...sockets.values()]
+    .sort(([a, aTime], [b, bTime]) => order(a.identity ?? "", b.identity ?? "") || rank(a) - rank(b) || bTime - aTime || order(a.id, b.id))
+    .map(([member]) => member);
   const users: (User & { sockets: Member[] })[] = [];
   for (const member of members) {
     const last = users.at(-1);
@@ -54,7 +63,7 @@ function list(sockets: Map<string, Member>): PresenceState {
 /** Joins a room, and reports its members until the scope ends. */
 function watch(memberships: Memberships, scope: Scope, room: string, set: (state: PresenceState) => void): void {
   const { connection } = memberships;
-  const sockets = new Map<string, Member>();
+  const sockets: Sockets = new Map();
   let offset: string | undefined;
   let hasAllPages = false;
   let isSubscribed = false;
@@ -82,7 +91,7 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
     read((loading = new Scope(membership.term)), { after: hasAllPages ? offset : undefined });
   };
 
-  const membership: Membership = new Membership(connection, scope, [room], { joining: () => (isSubscribed = false), joined: subscribe, resumed: subscribe });
+  const membership: Membership = new Membership(memberships, scope, [room], { joining: () => (isSubscribed = false), joined: subscribe, resumed: subscribe });
   scope.add(connection.observers, {
     notified({ event, args }) {
       const diff = args[0] as Changes | undefined;

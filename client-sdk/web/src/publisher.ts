@@ -1,38 +1,113 @@
 import { RoomcastError } from "./errors.js";
+import type { Link } from "./link.js";
 import type { Memberships } from "./membership.js";
 import { request, TIMEOUT_MS } from "./request.js";
 import type { Scope } from "./scope.js";
 import type { PublishOptions } from "./types.js";
-import { randomKey } from "./wire.js";
+import { isUncertain, randomKey, type Snapshot, snapshot, type WireError } from "./wire.js";
 
 /** Further publishes fail with `overloaded`. */
 export const PENDING_PUBLISHES_MAX = 1000;
+/** So many publishes in flight to one room allow 200 per second at a round trip of 320 ms. */
+const WINDOW_MAX = 64;
 
-/** Returns the function that sends events. */
+/** An unfinished publish. */
+interface Pending {
+  number: number;
+  rooms: string[];
+  key: string;
+  /** Whether the key is random. The server can know another key without having applied the publishes before it. */
+  isKeyNew: boolean;
+  /** The link on which an attempt is in flight. */
+  link?: Link;
+}
+
+interface Acknowledgement {
+  offset: string;
+  after_keys_max?: number;
+}
+
+/**
+ * Returns the function that sends events.
+ *
+ * A publish names the keys of the unfinished publishes before it, and the server rejects it unless it has applied those. A failed
+ * attempt therefore cannot be overtaken. A server that does not offer this gets one publish per room at a time.
+ */
 export function publisher(memberships: Memberships) {
   const { connection } = memberships;
-  /** The rooms of each unfinished publish. Only a room's first one is sent, because a retry would arrive after later events. */
-  let pending: string[][] = [];
+  /** The unfinished publishes of each room, in the order of the calls. */
+  const queues = new Map<string, Pending[]>();
+  let started = 0;
+  let unfinished = 0;
+  /** The most keys that the current link's server accepts. */
+  let keysMax = 0;
+  /** It shrinks after a rejection, because the publishes behind a rejected one would use up the rate limit in vain. */
+  let window = WINDOW_MAX;
 
-  async function publish(scope: Scope, rooms: string[], event: unknown[], { key, except }: PublishOptions): Promise<{ id: string }> {
-    if (pending.length >= PENDING_PUBLISHES_MAX) throw new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} publishes are already pending`);
-    const target = { rooms, except, key: key || randomKey() };
-    const deadline = Date.now() + (connection.options.timeout ?? TIMEOUT_MS);
-    // A pending join can carry the permission, and its subscription should receive this event.
-    const when = () => rooms.every((room) => pending.find((other) => other.includes(room)) === rooms && memberships.isSettled(room));
-    // The server forgets a key while the device sleeps and its timers stop. A guest's keys end with the session.
-    const canRepeat = (sessionId?: string) => Date.now() < deadline && (!!connection.session?.identity_hash || sessionId === connection.session?.id);
+  connection.observers.add({ connected: () => (keysMax = 0) });
 
-    pending.push(rooms);
-    try {
-      const send = () => request<{ offset: string }>(connection, scope, "publish", [target, ...event], { when, canRepeat });
-      const { offset } = await connection.withNewClaims(scope, send);
-      return { id: offset };
-    } finally {
-      pending = pending.filter((other) => other !== rooms);
-      connection.wake();
+  /** Returns the keys that a publish must name, or nothing if it must wait. */
+  function keysBefore(own: Pending): string[] | undefined {
+    const keys = new Set<string>();
+    for (const room of own.rooms) {
+      const queue = queues.get(room) ?? [];
+      // A pending join can carry the permission, and its subscription should receive this event.
+      if (own.number > (queue[window - 1]?.number ?? Infinity) || !memberships.isSettled(room)) return undefined;
+      for (let index = queue.indexOf(own), other; (other = queue[--index]); ) {
+        if (other.link !== connection.link) return undefined;
+        keys.add(other.key);
+        if (other.isKeyNew) break;
+      }
     }
+    return keys.size > keysMax ? undefined : [...keys];
   }
 
-  return publish;
+  function send(scope: Scope, own: Pending, [event, eventBytes]: Snapshot, except: PublishOptions["except"]): Promise<Acknowledgement> {
+    const [[target], targetBytes] = snapshot([{ rooms: own.rooms, except, key: own.key }]);
+    const deadline = Date.now() + (connection.options.timeout ?? TIMEOUT_MS);
+    let hasPredecessors = false;
+    const options = {
+      when: () => !!keysBefore(own),
+      // The server forgets a key while the device sleeps and its timers stop. A guest's keys end with the session.
+      canRepeat: (sessionId?: string) => Date.now() < deadline && (!!connection.session?.identity_hash || sessionId === connection.session?.id),
+      sending() {
+        own.link = connection.link;
+        queueMicrotask(() => connection.wake());
+      },
+      acknowledged({ after_keys_max = 0 }: Acknowledgement) {
+        keysMax = after_keys_max;
+        window = Math.min(window + 1, WINDOW_MAX);
+      },
+      failed(error: WireError) {
+        own.link = undefined;
+        if (!isUncertain(error)) window = 1;
+        return hasPredecessors && error.code === "out_of_order";
+      },
+    };
+    const nextAttempt = (): Snapshot => {
+      const keys = keysBefore(own) ?? [];
+      hasPredecessors = keys.length > 0;
+      const order = hasPredecessors ? { after_keys: keys } : {};
+      return [[{ ...(target as object), ...order }, ...event], targetBytes + eventBytes + snapshot([order])[1]];
+    };
+    return connection.withNewClaims(scope, () => request(connection, scope, "publish", nextAttempt, options));
+  }
+
+  return async function publish(scope: Scope, rooms: string[], event: Snapshot, { key, except }: PublishOptions): Promise<{ id: string }> {
+    if (unfinished >= PENDING_PUBLISHES_MAX) throw new RoomcastError("overloaded", `${PENDING_PUBLISHES_MAX} publishes are already pending`);
+    const own: Pending = { number: started++, rooms, key: key || randomKey(), isKeyNew: !key };
+    unfinished++;
+    for (const room of rooms) queues.set(room, [...(queues.get(room) ?? []), own]);
+    try {
+      return { id: (await send(scope, own, event, except)).offset };
+    } finally {
+      unfinished--;
+      for (const room of rooms) {
+        const rest = queues.get(room)?.filter((other) => other !== own);
+        if (rest?.length) queues.set(room, rest);
+        else queues.delete(room);
+      }
+      connection.wake();
+    }
+  };
 }

@@ -74,6 +74,7 @@ export function useSubscription<Events, Data, Status>(
       persist,
       onEvent: options.onEvent && ((event) => latest.options.onEvent(event)),
       onGap: options.onGap && ((gap) => latest.options.onGap(gap)),
+      onDelete: (deletion) => latest.options.onDelete?.(deletion),
       onSignal: (signal) => latest.options.onSignal?.(signal),
       onError: options.onError && ((error) => latest.options.onError?.(error)),
     }));

@@ -2,13 +2,17 @@ import type { Connection } from "./connection.js";
 import { hasCode, RoomcastError } from "./errors.js";
 import { backoff, Scope } from "./scope.js";
 import type { ClientOptions } from "./types.js";
-import { type Failure, isTemporary, isUncertain, snapshot, type WireError } from "./wire.js";
+import { type Failure, isTemporary, isUncertain, type Snapshot, snapshot, type WireError } from "./wire.js";
 
 export const TIMEOUT_MS = 30_000;
 
 export interface RequestOptions<Reply> {
   /** Each attempt waits for this condition. `Connection.wake` checks it again. */
   when?: () => boolean;
+  /** Runs directly before each attempt is sent. */
+  sending?: () => void;
+  /** Gets the error of each attempt. Returns true if the attempt was not applied, and only has to wait for `when` again. */
+  failed?: (error: WireError) => unknown;
   /** Gets the acknowledgement before any later event arrives. Code that awaits the request runs too late for that. */
   acknowledged?: (reply: Reply) => void;
   /** Marks a request that must not be applied twice, and says whether it can be repeated after an unknown outcome. */
@@ -33,11 +37,19 @@ export async function withTimeout<Value>(options: ClientOptions, parent: Scope |
   }
 }
 
-/** Sends a request, and repeats it after lost connections and temporary errors until its scope ends. */
-export async function request<Reply>(connection: Connection, scope: Scope, name: string, data: unknown[], options: RequestOptions<Reply> = {}): Promise<Reply> {
-  const { when = () => true, acknowledged, canRepeat, afterLoss, isCustom } = options;
-  const [first, bytes] = snapshot(data);
-  let args = first;
+/**
+ * Sends a request, and repeats it after lost connections and temporary errors until its scope ends.
+ * `data` has the arguments, or returns a copy of them for each attempt.
+ */
+export async function request<Reply>(
+  connection: Connection,
+  scope: Scope,
+  name: string,
+  data: unknown[] | (() => Snapshot),
+  options: RequestOptions<Reply> = {},
+): Promise<Reply> {
+  const { when = () => true, sending, failed, acknowledged, canRepeat, afterLoss, isCustom } = options;
+  let source = Array.isArray(data) ? snapshot(data) : data;
   /** The attempts that may have been applied, and the session of the first one. */
   let uncertain = 0;
   let sessionId: string | undefined;
@@ -50,8 +62,10 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
       if (!link || !when()) continue;
       if (!uncertain) sessionId = connection.session?.id;
       else if (failure && canRepeat?.(sessionId) === false) throw failure;
+      const [args, bytes] = Array.isArray(source) ? source : source();
       link.checkSize(bytes + name.length);
       uncertain++;
+      sending?.();
       const [error, reply] = await scope.wait<[Failure["error"], Reply?]>((resolve, wait) => {
         wait.onEnd(link.scope.onEnd(({ message }) => resolve([{ code: "unknown_outcome", message }])));
         const receive = (reply: unknown) => {
@@ -63,6 +77,10 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
       });
       connection.log?.(`${/^(join|leave|history|presence)$/.test(name) && !isCustom ? `${name} ${String(args[0])}` : name}: ${error?.code ?? "ok"}`);
       if (!error) return reply as Reply;
+      if (failed?.(error) === true) {
+        uncertain--;
+        continue;
+      }
       failure = toError(error);
       if (!isUncertain(error)) {
         uncertain--;
@@ -70,8 +88,8 @@ export async function request<Reply>(connection: Connection, scope: Scope, name:
         // `overloaded` can name a limit that only the application can resolve.
         if (!attempt && hasCode(failure, "overloaded")) connection.report(failure);
       }
-      if (link.scope.reason) args = afterLoss?.() ?? args;
-      else await scope.sleep(Math.max((error.retry_after_ms ?? 0) * (1 + Math.random() / 2), backoff(attempt++, 100)));
+      if (!link.scope.reason) await scope.sleep(Math.max((error.retry_after_ms ?? 0) * (1 + Math.random() / 2), backoff(attempt++, 100)));
+      else if (afterLoss) source = snapshot(afterLoss());
     }
   } catch (cause) {
     if (canRepeat && uncertain) throw new RoomcastError("unknown_outcome", `the server may have applied "${name}"`, cause);

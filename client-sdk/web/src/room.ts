@@ -5,7 +5,7 @@ import type { Memberships } from "./membership.js";
 import { Progress } from "./progress.js";
 import { ignore, Scope } from "./scope.js";
 import { createStore } from "./store.js";
-import type { Gap, RoomEvent, RoomOptions, RoomState, RoomStore } from "./types.js";
+import type { Deletion, Gap, RoomEvent, RoomOptions, RoomState, RoomStore, Sender } from "./types.js";
 
 const EVENTS_MAX = 1000;
 /** The list drops its oldest signal beyond this number. */
@@ -13,6 +13,9 @@ const SIGNALS_MAX = 100;
 const SIGNAL_MS = 3000;
 
 export const EMPTY_ROOM = { events: [], signals: [], ready: false, hasOlder: false, loadingOlder: false };
+
+/** An event that the server has published on behalf of a user has no socket ID. */
+const isSameSender = (a?: Sender, b?: Sender) => a && b && (b.id ? a.id === b.id : a.identity === b.identity);
 
 /** Creates a store with the events and signals of a subscription. */
 export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, report: Report): RoomStore {
@@ -47,6 +50,8 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
     let capacity = eventsMax;
     let isReady = false;
     let isLoading = false;
+    /** The IDs of the events that were deleted while `isLoading`. */
+    const deleted = new Set<string>();
 
     const show = (fields?: Partial<RoomState>, isDeferred?: boolean) => {
       if (!isReady || scope.reason) return;
@@ -63,9 +68,15 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
     const onEvent = (event: RoomEvent) => {
       if (isReady) events = [...events, event];
       else events.push(event);
-      for (const [{ sender }, shown] of signals.values()) if (sender && sender.id === event.sender?.id) shown.end();
+      for (const [{ sender }, shown] of signals.values()) if (isSameSender(sender, event.sender)) shown.end();
       // A page of the history, or the replay of a recovered session.
       show({}, feed.isReading || event.at < memberships.connection.linkedAt);
+    };
+    const onDelete = ({ id }: Deletion) => {
+      if (isLoading) deleted.add(id);
+      const count = events.length;
+      events = events.filter((event) => event.id !== id);
+      if (events.length < count) show({}, true);
     };
     const onSignal = (signal: RoomEvent) => {
       const shown = new Scope(scope);
@@ -86,7 +97,7 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       scope.end();
     };
 
-    const feed = openFeed(memberships, rooms, { last, onEvent, onSignal, onGap }, progress);
+    const feed = openFeed(memberships, rooms, { last, onEvent, onDelete, onSignal, onGap }, progress);
     scope.onEnd(feed.scope.end);
     feed.scope.onEnd((error) => {
       if (scope.reason) return;
@@ -107,13 +118,14 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       let result: Partial<RoomState> = {};
       try {
         const page = await feed.loadOlder(count);
-        events = [...page.events, ...events];
+        events = [...page.events.filter(({ id }) => !deleted.has(id)), ...events];
         capacity = Math.max(capacity + page.events.length, events.length);
         if (page.holes.length) result = { gap: { rooms: page.holes } };
       } catch (cause) {
         result = { error: cause as RoomcastError };
       }
       isLoading = false;
+      deleted.clear();
       show(result);
     };
   }

@@ -9,7 +9,7 @@ export type Rooms = string | readonly string[];
 
 /** The publisher of an event, as the server has verified it. */
 export interface Sender<Data = unknown> {
-  /** The socket ID. */
+  /** The socket ID. It is empty if the server has published on behalf of the user. */
   readonly id: string;
   /** It is `null` for a guest. */
   readonly identity: string | null;
@@ -22,12 +22,13 @@ export interface NamedEvent<Name, Payload, Data = unknown> {
   /** The first argument. */
   readonly data: Payload;
   readonly args: readonly unknown[];
-  /** Identifies a stored event, also for the API's `delete-event`. A signal's ID is the same for each sender and name. */
+  /** Identifies a stored event, also for `deleteEvent`. A signal's ID is the same for each sender and name. */
   readonly id: string;
   /** The server's time, in Unix milliseconds. */
   readonly at: number;
   /** The event's rooms that belong to the subscription. */
   readonly rooms: readonly string[];
+  /** An event of the server that has a `sender` was published on behalf of that user. */
   readonly origin: "client" | "server";
   /** It needs the permission `sender`. */
   readonly sender?: Sender<Data>;
@@ -40,6 +41,13 @@ export type RoomEvent<Events = AnyEvents, Data = unknown> = {
 
 /** Events of these rooms may be missing. */
 export interface Gap {
+  readonly rooms: readonly string[];
+}
+
+/** The server has deleted an event. The receiver may never have had that event. */
+export interface Deletion {
+  /** The ID of the deleted event. */
+  readonly id: string;
   readonly rooms: readonly string[];
 }
 
@@ -72,6 +80,8 @@ export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   validate?: (event: RoomEvent) => boolean;
   /** Receives the events to the whole namespace or to this socket. They are not replayed after a lost session. */
   onEvent?: (event: RoomEvent<Events, Data>) => unknown;
+  /** Receives the deletions of those events. */
+  onDelete?: (deletion: Deletion) => unknown;
   /** Receives the errors that have no other receiver. The default is `console.error`. */
   onError?: (error: RoomcastError) => unknown;
   /** Logs connections, requests and events, without tokens and data. `true` uses `console.debug`. */
@@ -109,6 +119,8 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   onEvent: (event: RoomEvent<Events, Data>) => unknown;
   /** Should reload the state that the rooms' events change. Events wait for it, and it is called again if it fails. */
   onGap: (gap: Gap) => unknown;
+  /** Receives each deletion once, in order with the events. If it returns a promise, the next event waits. */
+  onDelete?: (deletion: Deletion) => unknown;
   /** Receives the volatile events. */
   onSignal?: (signal: RoomEvent<Events, Data>) => unknown;
   /** Receives the error that has ended the subscription. */
@@ -172,7 +184,7 @@ export interface RoomOptions {
 }
 
 export interface RoomState<Events = AnyEvents, Data = unknown> {
-  /** Oldest first. After a gap, the list is loaded again. The events are consecutive unless `gap` is set. */
+  /** Oldest first. After a gap, the list is loaded again. The events are consecutive unless `gap` is set. Deleted ones disappear. */
   readonly events: readonly RoomEvent<Events, Data>[];
   /**
    * Each sender's newest signal of each name, for three seconds or until that sender's next stored event. The list has at most
@@ -203,7 +215,7 @@ export interface Member<Data = unknown, Status = unknown> extends Sender<Data> {
   readonly status?: Status;
 }
 
-/** All sockets of one identity. The other fields are those of one socket: a connected one with a status, if there is one. */
+/** All sockets of one identity. The other fields are those of one socket: the connected one with the newest status, if there is one. */
 export interface User<Data = unknown, Status = unknown> extends Member<Data, Status> {
   readonly sockets: readonly Member<Data, Status>[];
 }

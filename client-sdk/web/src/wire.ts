@@ -67,6 +67,12 @@ export function toEvent({ event, args, offset, at, rooms, origin, sender, stored
   return { name: event, data: args[0], args, id, at, rooms: rooms.filter((room) => own.includes(room)), origin, sender };
 }
 
+/** Returns the ID of the deleted event if the entry is the notice of a deletion. */
+export function deletedId({ event, origin, args: [notice] }: Pick<Entry, "event" | "origin" | "args">): string | undefined {
+  const offset = (notice as { offset?: unknown } | null | undefined)?.offset;
+  return event === "roomcast:deleted" && origin === "server" && typeof offset === "string" ? offset : undefined;
+}
+
 export const isOffset = (text: string): boolean => /^[0-9a-z]+(\.[0-9a-z]+){2}$/.test(text);
 
 const part = (offset: string, index: number) => offset.split(".")[index] ?? "";
@@ -97,8 +103,10 @@ export function copyBinary(value: unknown): Binary | undefined {
   return value instanceof Blob ? value : undefined;
 }
 
-/** Returns a copy of a request that later changes do not affect, and its size. */
-export function snapshot(args: unknown[]): [args: unknown[], bytes: number] {
+/** A copy of a request that later changes do not affect, and its size. */
+export type Snapshot = [args: unknown[], bytes: number];
+
+export function snapshot(args: unknown[]): Snapshot {
   /** The binary values, by the random texts that stand for them. */
   const binary = new Map<unknown, Binary>();
   try {

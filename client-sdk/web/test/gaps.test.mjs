@@ -93,7 +93,7 @@ serially("a gap", () => {
     const store = await watch(ada.client.room(room, { last: 10 }));
     const presence = await watch(ada.client.presence(room));
     await fill(room, ["saved"]);
-    await run("backup", "--api", node.api, "--token-file", "tokens", "--to", "backup");
+    await run("backup", "--api", node.api, "--token-file", "api-tokens", "--to", "backup");
     for (const value of range(0, 3)) await fill(room, [value]);
     await becomes(() => stored.log.at(-1), 2);
     stored.unsubscribe();

@@ -1,4 +1,4 @@
-// Runs random programs against three members and a gateway, and compares what the clients saw with the rooms' history.
+// Runs random programs against the reference deployment, and compares what the clients saw with the rooms' history.
 //
 // SEED selects the programs, PROGRAMS is their number, and up to PARALLEL of them run at a time.
 // The seed does not determine the timing, so REPLAY=N runs program N in place of every other.
@@ -10,6 +10,8 @@
 // search/ledger.mjs: the publishes and the history of one program.
 // search/oracle.mjs: the rules for subscriptions and room stores.
 // search/counter.mjs: a subscription whose rooms change, and its rules.
+// search/access.mjs: claims that change, and the server's joins and leaves.
+// search/moderation.mjs: deletions.
 // search/eventually.mjs: the rules that may take time to become true.
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -20,7 +22,7 @@ import { startWorld } from "./search/world.mjs";
 const PROGRAMS_DEFAULT = 80;
 /** A search of the default size fails if one of these never happened. */
 const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts",
-  "sessions that start in rooms", "changes during a connect", "changed lists of rooms"];
+  "sessions that start in rooms", "changes during a connect", "changed lists of rooms", "deletions", "subscriptions ended by forbidden"];
 
 function setting(name, fallback) {
   const text = process.env[name];

@@ -97,6 +97,18 @@ concurrently("a room store", () => {
 });
 
 concurrently("presence", () => {
+  it("shows a user's newest status, also to a later watcher", async (t) => {
+    const [sub, room] = [unique("user"), unique()];
+    const tabs = [await user(t, { sub }), await user(t, { sub })];
+    const [store] = await Promise.all(tabs.map(({ client }) => watch(client.presence(room))));
+    const statusIn = (list) => list.get().users.find(({ identity }) => identity === sub).status;
+    for (const [index, status] of [[0, "online"], [1, "busy"], [0, "online"], [1, "away"]]) {
+      tabs[index].client.setStatus(status);
+      await becomes(() => statusIn(store), status);
+      assert.equal(statusIn(await watch((await user(t)).client.presence(room))), status);
+    }
+  });
+
   const statusOf = (store, { client }) => store.get().members.find(({ id }) => id === client.state.get().id)?.status;
 
   it("shows a list of several pages only when it is complete, while members change", async (t) => {

@@ -1,11 +1,11 @@
-import { RoomcastError } from "../errors.js";
+import { hasCode, RoomcastError } from "../errors.js";
 import type { AnyEvents, Member, RoomEvent, Rooms } from "../types.js";
-import { type Arguments, randomKey, roomList } from "../wire.js";
+import { type Arguments, deletedId, randomKey, roomList } from "../wire.js";
 import { Batches } from "./batches.js";
-import { decode, encode, type WireEvent } from "./events.js";
+import { decode, encode, toDeletion, type WireEvent } from "./events.js";
 import { follow } from "./follow.js";
 import { Http } from "./http.js";
-import type { FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
+import type { DeleteOptions, FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
 
 interface WirePage {
   events: WireEvent[];
@@ -24,6 +24,12 @@ function checkNamespace(namespace: string): string {
   if (namespace && typeof namespace === "string") return namespace;
   throw new RoomcastError("invalid", "namespace must be a name, such as /chat");
 }
+
+/** Returns a handler that replaces the error for a missing event with a value. An unknown path has the same code. */
+const ifMissing = <Value>(value: Value) => (error: unknown): Value => {
+  if (hasCode(error, "not_found") && (error as Error).message.includes("offset")) return value;
+  throw error;
+};
 
 /**
  * Calls the HTTP API for one namespace. It opens no lasting connection, and needs no closing.
@@ -56,12 +62,15 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,
     name: Name,
-    ...[data, { key, except } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions]>
+    ...[data, { key, except, sender } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions<Data>]>
   ): Promise<{ id: string }> {
     const namespace = this.#namespace;
     // The API rejects a whole batch for a field of the wrong type.
     if (typeof name !== "string" || typeof (key ?? "") !== "string") throw new RoomcastError("invalid", "the event's name and key must be texts");
-    const json = encode({ namespace, rooms: roomList(rooms), except: except?.length ? roomList(except) : [], event: name, key: key === null ? key : key || randomKey() }, data);
+    if (sender !== undefined && typeof sender?.identity !== "string") throw new RoomcastError("invalid", "the sender's identity must be a text");
+    const target = { namespace, rooms: roomList(rooms), except: except?.length ? roomList(except) : [] };
+    const user = sender && { identity: sender.identity, data: sender.data };
+    const json = encode({ ...target, event: name, key: key === null ? key : key || randomKey(), sender: user }, data);
     return { id: await this.#batches.publish(namespace, json) };
   }
 
@@ -69,7 +78,28 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
     const rooms = roomList(room);
     const query = { namespace: this.#namespace, room, after, before, last, limit };
     const { events, more, complete, offset } = await this.#batches.http.call<WirePage>({ route: "history", query });
-    return { events: events.map((event) => decode(event, rooms) as RoomEvent<Events, Data>), more, complete, next: offset };
+    return {
+      events: events.filter((entry) => !deletedId(entry)).map((entry) => decode(entry, rooms) as RoomEvent<Events, Data>),
+      deletions: events.flatMap((entry) => toDeletion(entry, rooms) ?? []),
+      more,
+      complete,
+      next: offset,
+    };
+  }
+
+  /** Returns the event with this ID, or `null` if it is deleted or no longer retained. */
+  async event(id: string): Promise<RoomEvent<Events, Data> | null> {
+    const entry = await this.#batches.http.call<WireEvent>({ route: "event", query: { namespace: this.#namespace, offset: id } }).catch(ifMissing(null));
+    return entry && !deletedId(entry) ? (decode(entry, entry.rooms) as RoomEvent<Events, Data>) : null;
+  }
+
+  /**
+   * Removes an event from the history and from the clients' stores, also of clients that are away. Returns false if the cluster no
+   * longer retains the event. Clients are then not notified.
+   */
+  async deleteEvent(id: string, { notify = true }: DeleteOptions = {}): Promise<boolean> {
+    const body = { namespace: this.#namespace, offset: id, ...(notify && { notify }) };
+    return this.#post("delete-event", body).then(() => true, ifMissing(false));
   }
 
   /** Yields the events of up to 100 rooms, each once and in order. It reconnects without a time limit. */

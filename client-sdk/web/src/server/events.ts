@@ -1,8 +1,8 @@
 // Converts events to and from the JSON of the HTTP API, in which a binary value is a placeholder with an attachment in Base64.
 
 import { RoomcastError } from "../errors.js";
-import type { RoomEvent, Sender } from "../types.js";
-import { copyBinary, type Entry, toEvent } from "../wire.js";
+import type { Deletion, RoomEvent, Sender } from "../types.js";
+import { copyBinary, deletedId, type Entry, toEvent } from "../wire.js";
 
 export interface WireEvent extends Omit<Entry, "sender"> {
   attachments: string[];
@@ -32,6 +32,12 @@ export function encode(fields: object, data: unknown): string {
   } catch (cause) {
     throw new RoomcastError("invalid", `the data cannot be written as JSON: ${(cause as Error).message}`, cause);
   }
+}
+
+/** Returns nothing unless the entry is the notice of a deletion. */
+export function toDeletion(entry: WireEvent, own: readonly string[]): Deletion | undefined {
+  const id = deletedId(entry);
+  return id ? { id, rooms: entry.rooms.filter((room) => own.includes(room)) } : undefined;
 }
 
 /** `own` has the rooms that were asked for. */

@@ -4,7 +4,7 @@ import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { RoomEvent } from "../types.js";
-import { decode, type WireEvent } from "./events.js";
+import { decode, toDeletion, type WireEvent } from "./events.js";
 import { ATTEMPT_MS, Failure, type Http, type Query, readJson, sleep } from "./http.js";
 import type { FollowOptions } from "./types.js";
 
@@ -44,14 +44,17 @@ async function* connect(http: Http, query: Query, signal: AbortSignal | undefine
 }
 
 export async function* follow(http: Http, namespace: string, rooms: string[], options: FollowOptions): AsyncGenerator<RoomEvent, void> {
-  const { signal, onGap, onError } = options;
+  const { signal, onDelete, onGap, onError } = options;
   let { after } = options;
   for (let failures = 0; !signal?.aborted; ) {
     try {
       for await (const { event, data, id } of connect(http, { namespace, room: rooms, after, events: true, lifecycle: false }, signal)) {
         if (signal?.aborted) return;
         failures = 0;
-        if (event === "event") yield decode(JSON.parse(data) as WireEvent, rooms);
+        const entry = event === "event" ? (JSON.parse(data) as WireEvent) : undefined;
+        const deletion = entry && toDeletion(entry, rooms);
+        if (deletion) await onDelete?.(deletion);
+        else if (entry) yield decode(entry, rooms);
         else if (event === "gap" && onGap) await onGap({ rooms: [...rooms] });
         else if (event === "gap") throw new RoomcastError("gap", "events are missing, because they are no longer retained");
         after = id ?? after;

@@ -1,7 +1,7 @@
 // The public types of `@roomcast/client/server`.
 
 import type { RoomcastError } from "../errors.js";
-import type { AnyEvents, Gap, RoomEvent } from "../types.js";
+import type { AnyEvents, Deletion, Gap, RoomEvent } from "../types.js";
 
 export interface ServerOptions {
   /** The API port of a load balancer, or those of several nodes, such as `http://127.0.0.1:4001`. */
@@ -16,11 +16,18 @@ export interface ServerOptions {
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
 }
 
-export interface ServerPublishOptions {
+export interface ServerPublishOptions<Data = unknown> {
   /** The idempotency key. The default is a random one. With `null`, there is none, and a retry can repeat the event. */
   key?: string | null;
   /** The members of these rooms do not receive the event. */
   except?: readonly string[];
+  /** Publishes on behalf of a user. Readers get this `sender` with the origin `server`. */
+  sender?: { identity: string; data?: Data };
+}
+
+export interface DeleteOptions {
+  /** Whether the event's rooms get a notice, with which clients remove the event. The default is true. */
+  notify?: boolean;
 }
 
 /** Selects a page. Without `after`, `before` and `last`, it starts at the oldest retained event. */
@@ -38,6 +45,8 @@ export interface HistoryOptions {
 export interface HistoryPage<Events = AnyEvents, Data = unknown> {
   /** Oldest first. */
   readonly events: readonly RoomEvent<Events, Data>[];
+  /** The deletions in the page's range. They count toward `last` and `limit`. */
+  readonly deletions: readonly Deletion[];
   /** Whether another page follows. */
   readonly more: boolean;
   /** It is false if requested events are no longer retained. */
@@ -51,6 +60,8 @@ export interface FollowOptions {
   after?: string;
   /** Should reload the state that the events change. Events wait for it. Without it, a gap ends the iteration with the error `gap`. */
   onGap?: (gap: Gap) => unknown;
+  /** Receives each deletion, in order with the events. Events wait for it. */
+  onDelete?: (deletion: Deletion) => unknown;
   /** Receives the temporary failures, after which the iteration reconnects. */
   onError?: (error: RoomcastError) => unknown;
   /** Ends the iteration without an error. */

@@ -7,33 +7,50 @@ import { canLoseEvents, needsToken } from "./oracle.mjs";
 export class Counter {
   /** The tracks of the current list. */
   tracks = new Map();
+  rooms = [];
+  /** Whether a missing permission has ended the subscription. Only the guarded counter can fail. */
+  hasFailed = false;
   #subscription;
 
-  constructor(page) {
-    this.page = page;
+  constructor(page, kind) {
+    Object.assign(this, { page, kind });
+  }
+
+  get #isPersisted() {
+    return this.kind === "guarded" || this.page.run.program.persistsCounter;
   }
 
   setRooms(rooms) {
     const { run, client, name } = this.page;
     const tracks = new Map(rooms.map((room) => [room, this.tracks.get(room) ?? this.#openTrack(room)]));
-    run.log(`the counter of ${name} has ${rooms}`);
+    run.log(`the ${this.kind} of ${name} has ${rooms}`);
     run.count("changed lists of rooms", +!!this.#subscription);
-    this.tracks = tracks;
+    Object.assign(this, { tracks, rooms, hasFailed: false });
     this.#subscription?.setRooms(rooms);
     this.#subscription ??= client.subscribe(rooms, {
-      persist: run.program.persistsCounter ? "counter" : undefined,
+      persist: this.#isPersisted ? this.kind : undefined,
+      onError: (error) => this.#onError(error),
       onEvent: (event) => this.#onEvent(event),
       onGap: (gap) => gap.rooms.forEach((room) => this.#onGap(room)),
     });
     this.#subscription.ready.then(() => {
       if (this.tracks === tracks) for (const track of tracks.values()) track.ready = Math.min(track.ready, run.now());
-    }, (error) => this.page.isClosed || run.fail(error));
+    }, () => {});
+  }
+
+  #onError(error) {
+    const { run, name } = this.page;
+    run.log(`the ${this.kind} of ${name} fails with ${error.code}`);
+    assert.equal(this.kind, "guarded", `the counter of ${name} fails with ${error.code}`);
+    run.access.checkError(this.page, this.rooms, error);
+    Object.assign(this, { tracks: new Map(), hasFailed: true });
   }
 
   #openTrack(room) {
     const { run, tab, user } = this.page;
-    const stored = run.program.persistsCounter && run.tracks.find((track) => track.tab === tab && track.user === user && track.room === room);
-    return stored || run.tracks[run.tracks.push({ room, tab, user, opened: run.now(), ready: Infinity, events: [], gaps: [] }) - 1];
+    const { kind } = this;
+    const stored = this.#isPersisted && run.tracks.find((track) => track.kind === kind && track.tab === tab && track.user === user && track.room === room);
+    return stored || run.tracks[run.tracks.push({ kind, room, tab, user, opened: run.now(), ready: Infinity, events: [], gaps: [] }) - 1];
   }
 
   #onEvent(event) {
@@ -46,14 +63,14 @@ export class Counter {
 
   #onGap(room) {
     const { run, name } = this.page;
-    const isPossible = canLoseEvents(run, room) || (run.program.hasShortGrants && needsToken(room));
+    const isPossible = canLoseEvents(run, room) || (run.program.hasShortGrants && needsToken(room)) || room === run.access.team || room === run.access.order;
     assert.ok(this.tracks.has(room) && isPossible, `the counter of ${name} has a false gap in ${room}`);
     this.tracks.get(room).gaps.push(run.log(`the counter of ${name} has a gap in ${room}`));
   }
 }
 
 export function checkTrack(run, track) {
-  const { room, tab, opened, ready, events, gaps } = track;
+  const { kind, room, tab, opened, ready, events, gaps } = track;
   const history = run.ledger.history([room]);
   const positions = events.map((event) => history.indexOf(event));
   const subject = `a counter has the events ${events.map(({ number }) => number)} of ${room}`;
@@ -63,5 +80,5 @@ export function checkTrack(run, track) {
   const isExcused = (event) => canLoseEvents(run, room) && gaps.some((time) => time > event.sent);
   const missing = history.findIndex((event, position) => isDue(event, position) && !events.includes(event) && !isExcused(event));
   assert.ok(missing < 0 || !(missing < positions.at(-1)), `${subject}, and has skipped event ${history[missing]?.number}`);
-  if (tab.page.counter.tracks.get(room) === track) soon(ready < Infinity && missing < 0, `${subject}, and lacks event ${history[missing]?.number}`);
+  if (tab.page[kind].tracks.get(room) === track) soon(ready < Infinity && missing < 0, `${subject}, and lacks event ${history[missing]?.number}`);
 }

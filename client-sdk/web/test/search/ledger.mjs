@@ -89,7 +89,7 @@ export class Ledger {
     const newest = new Map();
     for (const { number, rooms, page, id, order, acknowledged, rejection, isInHistory } of this.publishes) {
       assert.ok(!(id && rejection), `event ${number} exists, although its publish failed with ${rejection}`);
-      soon(!id || isInHistory || this.run.program.isBrief, `event ${number} is not in the history`);
+      soon(!id || isInHistory || this.run.isLossy, `event ${number} is not in the history`);
       if (!page || acknowledged === Infinity) continue;
       for (const queue of rooms.map((room) => `${page.name} to ${room}`)) {
         assert.ok(order > (newest.get(queue) ?? ""), `event ${number} has overtaken an earlier publish of ${queue}`);

@@ -9,7 +9,7 @@ const QUEUE_EVENTS_MAX = 1024;
 export const needsToken = (room) => room.startsWith("token:");
 export const hasHistory = (room) => !room.startsWith("live:");
 
-export const canLoseEvents = ({ program }, room) => program.isBrief || !hasHistory(room);
+export const canLoseEvents = (run, room) => run.isLossy || !hasHistory(room);
 const numbers = (events) => events.map(({ number }) => number).join();
 const startTime = ({ ready, deliveries }) => Math.min(ready, deliveries[0]?.time ?? Infinity);
 
@@ -18,7 +18,8 @@ function freshStart(run, history, { last }, opened, started) {
   const earliest = history.findLastIndex(({ acknowledged }) => acknowledged < opened) + 1;
   const later = history.findIndex(({ sent }) => sent > started);
   const latest = later < 0 ? history.length : later;
-  return { min: Math.max(earliest - last, 0), max: run.program.isBrief ? latest : Math.max(latest - last, 0) };
+  // `last` counts only retained events.
+  return { min: last && run.canHaveHoles ? 0 : Math.max(earliest - last, 0), max: run.isLossy ? latest : Math.max(latest - last, 0) };
 }
 
 /** The subscriptions that share a stored position, including this one. */
@@ -34,7 +35,7 @@ function storedPositions(run, history, reader, time) {
     if (!handled) return other.ready < time ? [start(run, history, other)] : [];
     const position = history.indexOf(handled.publish) + 1;
     // With short retention, the events of `last` can expire between two pages.
-    return [{ min: position, max: run.program.isBrief ? Math.max(position, start(run, history, other).max) : position }];
+    return [{ min: position, max: run.isLossy ? Math.max(position, start(run, history, other).max) : position }];
   });
 }
 
@@ -65,6 +66,7 @@ function checkGaps(run, history, reader) {
     const hasCause = page.reconnects.some(({ time, isLost }) => time > opened && time < gap.time && (isLost || last))
       || family(run, reader).some((other) => other !== reader && other.opened < gap.time)
       || (run.program.hasShortGrants && rooms.some(needsToken))
+      || (run.canHaveHoles && (last || reader.requested))
       || history.length > QUEUE_EVENTS_MAX;
     assert.ok(hasCause, `${name} has a gap without an interruption`);
   }
@@ -80,7 +82,7 @@ function checkSubscription(run, history, reader) {
 
   let next;
   const missing = (end, time) => {
-    const from = run.program.isBrief && reader.last ? Math.max(next ?? 0, max) : next ?? max;
+    const from = run.isLossy && reader.last ? Math.max(next ?? 0, max) : next ?? max;
     return history.slice(from, end).filter((event) => !isExcused(event, time));
   };
   for (const { publish, time } of deliveries) {
@@ -111,14 +113,13 @@ function checkScrollBack(run, history, reader, range) {
       const from = positions[0] ?? 0;
       assert.ok(positions.every((position, index) => position === from + index) && from + events.length >= min, `${subject}, which leave a hole`);
       assert.equal(more, from > 0, `${subject}, and more is ${more}`);
-    } else assert.ok(run.program.isBrief, `${subject}, which it calls incomplete`);
+    } else assert.ok(run.isLossy, `${subject}, which it calls incomplete`);
     if (events.length) min = max = positions[0];
   }
 }
 
 function checkStore(run, history, reader) {
   const { name, eventsMax } = reader;
-  const { isBrief } = run.program;
   let range, previous, end;
   for (const list of reader.lists) {
     const { events, gap, time, requested } = list;
@@ -128,17 +129,22 @@ function checkStore(run, history, reader) {
     if (!events.length) continue;
     const from = history.indexOf(events[0]);
     const fail = (problem) => assert.fail(`${name} shows events ${numbers(events)}, ${problem}`);
-    if (events.some((event, index) => event !== history[from + index])) fail("which are not consecutive");
-    if (from + events.length < end) fail("but has shown later ones");
-    if (from < range.min - requested) fail("which start too early");
+    const positions = events.map((event) => history.indexOf(event));
+    const until = positions.at(-1) + 1;
+    const isReported = (event) => run.canHaveHoles && gap && shared(gap.rooms, event.rooms).length;
+    if (positions.some((position, index) => position <= positions[index - 1])) fail("which are out of order");
+    if (until - from > events.length && !history.slice(from, until).every((event) => events.includes(event) || isReported(event))) fail("which are not consecutive");
+    if (until < end) fail("but has shown later ones");
+    if (from < range.min - requested && !(requested && run.canHaveHoles)) fail("which start too early");
     if (from > range.max && events.length < eventsMax) fail("which start too late");
     if (!requested && events.length > eventsMax) fail("which exceed its capacity");
-    if (!list.hasOlder && from > 0 && !isBrief) fail("and denies the older ones");
-    end = from + events.length;
+    if (!list.hasOlder && from > 0 && !run.isLossy) fail("and denies the older ones");
+    end = until;
   }
   if (reader.isClosed) return;
   soon(reader.state.ready && !reader.state.loadingOlder, `${name} is still loading`);
-  soon((end ?? range.max) === history.length, `${name} lacks event ${history.at(-1)?.number}`);
+  const isLost = (event) => run.canHaveHoles && reader.gaps.some((gap) => gap.time > event.sent && shared(gap.rooms, event.rooms).length);
+  soon(history.slice(end ?? range.max).every(isLost), `${name} lacks event ${history.at(-1)?.number}`);
 }
 
 export function checkReader(run, reader) {

@@ -33,7 +33,9 @@ const observedTransport = (page, name) => class extends (name === "polling" ? No
 export class Page {
   /** The open subscriptions, room stores and member lists. */
   readers = [];
-  counter = new Counter(this);
+  counter = new Counter(this, "counter");
+  /** Its rooms include those of access.mjs. */
+  guarded = new Counter(this, "guarded");
   /** The times of new links, and whether each has lost the session. */
   reconnects = [];
   isClosed = false;
@@ -56,7 +58,7 @@ export class Page {
       onError: (error) => this.#onError(error),
     });
     this.client.state.subscribe((state) => this.#onState(state));
-    this.client.connect();
+    this.listing = run.moderation.open(this, run.program.moderatedLast);
   }
 
   get isConnected() {
@@ -66,17 +68,19 @@ export class Page {
   async #getToken(room) {
     const { run, tab } = this;
     const { tokenDelay, hasShortLogins, hasShortGrants } = run.program;
-    if (room && !needsToken(room)) run.fail(new Error(`${this.name} wants a token for ${room}`));
+    const isGuarded = [run.access.team, run.access.order].includes(room);
+    if (room && !needsToken(room) && !isGuarded) run.fail(new Error(`${this.name} wants a token for ${room}`));
     if (!room && !this.isConnected) this.attempts++;
     if (tokenDelay) await sleep(tokenDelay);
     if (performance.now() < tab.tokensFailUntil[room ? "room" : "login"]) throw PLANNED;
     run.log(`${this.name} gets a token for ${room ?? "its login"}`);
     run.count(room ? "room tokens" : this.isConnected ? "login renewals" : "logins");
     const sign = (claims, isShort, seconds) => run.cluster.token({ sub: this.user, ...claims }, isShort && run.age() < SHORT_TOKENS_MS ? seconds : 3600);
+    if (isGuarded) return null;
     if (room) return sign({ room_grant: { room, allow: PERMISSIONS, namespace: run.namespace } }, hasShortGrants, SHORT_GRANT_S);
     // On a slow machine, several short tokens in a row could expire on their way.
     const isShort = hasShortLogins && (this.isConnected || this.#logins++ % 3 < 2);
-    return sign({ run: run.id, data: this.data }, isShort, SHORT_LOGIN_S);
+    return sign({ org: run.org, run: run.id, data: this.data, ...run.access.claims(this.user) }, isShort, SHORT_LOGIN_S);
   }
 
   #onError(error) {
@@ -204,14 +208,16 @@ export class Page {
     reader.stop();
   }
 
-  async publish(rooms, abortAfter) {
+  async publish(rooms, abortAfter, hasKey) {
     const { run } = this;
     const publish = run.ledger.add(rooms, { page: this });
     const signal = abortAfter === undefined ? undefined : AbortSignal.timeout(abortAfter);
     // A room token must be valid from the call to its end.
     const holders = this.readers.filter(() => !run.program.hasShortGrants);
-    const isAllowed = (room) => !needsToken(room) || holders.some((reader) => !reader.isClosed && reader.rooms.includes(room));
-    const outcome = await this.client.publish(rooms, "message", publish.data, { signal }).then(({ id }) => {
+    const isHeld = (room) => holders.some((reader) => !reader.isClosed && reader.rooms.includes(room));
+    const isAllowed = (room) => (room === run.access.team ? !run.access.canForbidTeam() : !needsToken(room) || isHeld(room));
+    const key = hasKey ? `k${publish.number}` : undefined;
+    const outcome = await this.client.publish(rooms, "message", publish.data, { signal, key }).then(({ id }) => {
       run.ledger.acknowledge(publish, id);
       return "resolved";
     }, (error) => {

@@ -1,14 +1,14 @@
-// Executes one program in two tabs, with its own rooms, users and proxies.
+// Executes one program in two tabs, with its own customer, users and proxies.
 import { setTimeout as sleep } from "node:timers/promises";
 import { startProxy } from "../support/proxy.mjs";
+import { Access } from "./access.mjs";
 import { checkTrack } from "./counter.mjs";
 import { eventually, soon, soonEqual } from "./eventually.mjs";
 import { Ledger } from "./ledger.mjs";
+import { Moderation } from "./moderation.mjs";
 import { checkReader, hasHistory } from "./oracle.mjs";
 import { Page } from "./page.mjs";
-
-/** The runs share this many namespaces of each retention, which spreads them over the Raft groups. */
-const NAMESPACES = 8;
+import { RETENTION_COUNT } from "./world.mjs";
 
 const choose = (list, which) => list[which % list.length];
 
@@ -21,6 +21,19 @@ async function offline(tab, work) {
   tab.proxy.isOffline = --tab.outages > 0;
 }
 
+/** Makes a change while events are published, possibly while the tab is away. */
+function amidEvents(run, tab, { batch, isAway }, change) {
+  const work = () => Promise.all([run.publish(batch), change(), run.publish(batch)]);
+  return isAway ? offline(tab, work) : work();
+}
+
+/** The application subscribes again after it has gained a permission. */
+async function permit(tab, change) {
+  await change();
+  const { guarded, isClosed } = tab.page;
+  if (guarded.hasFailed && !isClosed) guarded.setRooms(guarded.rooms);
+}
+
 const openFeed = (run, { page }, step) => page.open({ ...step, last: step.rooms.every(hasHistory) ? step.last : 0 });
 
 /** The program does not wait for a step, so the following steps run during an outage or a request. */
@@ -29,13 +42,19 @@ const STEPS = {
   store: openFeed,
   presence: (run, { page }, step) => page.open({ ...step, rooms: [run.rooms[step.room]] }),
   changeRooms: (run, { page }, { rooms }) => page.counter.setRooms(rooms),
+  guard: (run, { page }, { rooms }) => page.guarded.setRooms(rooms),
+  grant: (run, tab, step) => amidEvents(run, tab, step, () => permit(tab, () => run.access.grant(tab.page))),
+  withdraw: (run, tab, step) => amidEvents(run, tab, step, () => run.access.withdraw(tab.page)),
+  assign: (run, tab, step) => amidEvents(run, tab, step, () => permit(tab, () => run.access.assign(tab.page))),
+  remove: (run, tab, step) => amidEvents(run, tab, step, () => run.access.remove(tab.page, step.rooms)),
+  moderate: (run, { page }, step) => Promise.all([run.moderation.act(step), step.scrolls && page.listing.store.loadOlder(2)]),
   unsubscribe(run, { page }, { which, again }) {
     const reader = choose(page.readers, which);
     if (reader) page.unsubscribe(reader);
     if (reader && again) page.open(reader.options);
   },
-  publish: (run, { page }, { rooms, count, abortAfter }) =>
-    Promise.all(Array.from({ length: count }, (_, index) => page.publish(rooms, index % 2 ? undefined : abortAfter))),
+  publish: (run, { page }, { rooms, count, hasKeys, abortAfter }) =>
+    Promise.all(Array.from({ length: count }, (_, index) => page.publish(rooms, index % 2 ? undefined : abortAfter, hasKeys))),
   backend: (run, tab, { batch }) => run.publish(batch),
   async signal(run, tab, { rooms }) {
     for (const ms of [0, 300, 1000]) {
@@ -54,6 +73,7 @@ const STEPS = {
     tab.page = new Page(run, tab, switchesUser ? run.users.find((user) => user !== page.user) : page.user);
     for (const { options } of page.readers) tab.page.open(options);
     if (page.counter.tracks.size) tab.page.counter.setRooms(rooms);
+    if (page.guarded.rooms.length) tab.page.guarded.setRooms(page.guarded.rooms);
     return missed;
   },
   cut: (run, { proxy }) => proxy.cut(),
@@ -101,9 +121,27 @@ class Run {
 
   constructor(world, program) {
     Object.assign(this, { world, program, cluster: world.cluster, count: world.count, id: `r${++world.runs}` });
-    this.namespace = `/${program.isBrief ? "brief" : "long"}-${world.runs % NAMESPACES}`;
-    this.rooms = program.rooms.map((room) => `${room}:${this.id}`);
+    this.org = `${program.isBrief ? "brief" : "long"}-${this.id}`;
+    this.namespace = `/org-${this.org}`;
     this.users = [`ada-${this.id}`, `bob-${this.id}`];
+    this.access = new Access(this);
+    this.moderation = new Moderation(this);
+    this.rooms = [...program.rooms.map((room) => `${room}:${this.id}`), this.access.team, this.access.order];
+  }
+
+  /** The margin covers the events that the ledger does not list. */
+  get isAtLimit() {
+    return this.ledger.publishes.length > RETENTION_COUNT - 200;
+  }
+
+  /** Whether an event can outlast a later one, because of a room rule or an eviction. */
+  get canHaveHoles() {
+    return this.isAtLimit || (this.program.isBrief && this.program.rooms.includes("chat:c"));
+  }
+
+  /** Whether the namespace may have dropped events. */
+  get isLossy() {
+    return this.program.isBrief || this.isAtLimit;
   }
 
   now = () => ++this.#clock;
@@ -131,7 +169,7 @@ class Run {
   async execute() {
     const { firstNode, isOneUser, steps, webSocketFault, roundTripMs } = this.program;
     for (const index of [0, 1]) {
-      const proxy = await startProxy(this.cluster.nodes.map((_, at, nodes) => choose(nodes, firstNode + index + at)));
+      const proxy = await startProxy(this.cluster.nodes.map((_, at, nodes) => choose(nodes, firstNode + index + at)), this.cluster.ca);
       Object.assign(proxy, { webSocketFault, roundTripMs });
       const tab = { proxy, storage: new Map(), outages: 0, tokensFailUntil: { login: 0, room: 0 } };
       tab.page = new Page(this, tab, this.users[isOneUser ? 0 : index]);
@@ -146,8 +184,11 @@ class Run {
     }
     // The readers must catch up without the help of a further event, and must then still receive from every room.
     await this.#settle();
+    for (const { page } of this.tabs) await this.access.restore(page);
+    await this.#settle();
     await this.ledger.publish(this.rooms.map((room) => [room]));
     await this.#settle();
+    this.count("programs at the retention limit", +this.isAtLimit);
     this.count("stored starts", this.readers.filter(({ hasStoredStart }) => hasStoredStart).length);
   }
 
@@ -163,6 +204,8 @@ class Run {
       if (this.#error) throw this.#error;
       soonEqual([...this.#unfinished], [], "unfinished steps");
       for (const { page } of this.tabs) soon(page.isConnected, `${page.name} is not connected`);
+      for (const { page } of this.tabs) await this.access.reconcile(page);
+      for (const { page } of this.tabs) this.moderation.check(page);
       await this.ledger.readHistory();
       this.ledger.check();
       for (const reader of this.readers) if (reader.kind !== "presence") checkReader(this, reader);
@@ -174,7 +217,8 @@ class Run {
 
   async #checkSession(page) {
     const { sockets: [socket] } = await this.get("sockets", { room: page.id });
-    const wanted = new Set([page.id, `joined:${this.id}`, ...page.counter.tracks.keys(), ...page.readers.flatMap(({ rooms }) => rooms)]);
+    const subscribed = [...page.counter.tracks.keys(), ...page.guarded.tracks.keys(), ...page.readers.flatMap(({ rooms }) => rooms)];
+    const wanted = new Set([page.id, `joined:${this.id}`, `user:${page.user}`, this.moderation.room, ...this.access.roomsOf(page), ...subscribed]);
     soonEqual(socket?.rooms.toSorted(), [...wanted].sort(), `the rooms of ${page.name}`);
 
     // The API does not show a status. That of an abandoned session is unknown.

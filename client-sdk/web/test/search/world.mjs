@@ -1,4 +1,4 @@
-// The cluster that all programs share, and the counters of what has happened in it.
+// The reference deployment that all programs share, and the counters of what has happened in it.
 import { setTimeout as sleep } from "node:timers/promises";
 import { startCluster, until } from "../support/cluster.mjs";
 
@@ -12,16 +12,21 @@ const UTILIZATION_MAX = 0.95;
 
 export const PERMISSIONS = "publish history presence sender";
 
-// Rooms that begin with "token:" need a room token.
-const policy = `["/*"]
-"plain:*" = "join ${PERMISSIONS}"
+/** A customer with more events loses some early. Only the largest batch exceeds it alone. */
+export const RETENTION_COUNT = 1600;
+
+// The production guide adds "chat:*", whose events a room rule retains. Rooms that begin with "token:" need a room token.
+const policy = `"plain:*" = "join ${PERMISSIONS}"
 "joined:{run}" = "joined ${PERMISSIONS}"
 "live:*" = "join publish presence sender"
+"team:{teams}" = "join ${PERMISSIONS}"
+"order:*" = "history sender"
 `;
-const flags = ["--retention-by-namespace", "/long*=10m/10m,/brief*=2s/2s", "--resume-window", "3s", "--jwt-recheck", "1s"];
+const flags = ["--retention-by-namespace", "/org-long*=10m/10m,/org-brief*=2s/2s", "--retention-count", `${RETENTION_COUNT}`,
+  "--resume-window", "3s", "--jwt-recheck", "1s"];
 
 export async function startWorld() {
-  const cluster = await startCluster({ policy, flags, members: 3, gateways: 1 });
+  const cluster = await startCluster({ policy, flags, members: 3, gateways: 1, isReference: true });
   const counters = {};
   const count = (name, amount = 1) => (counters[name] = (counters[name] ?? 0) + amount);
   let nextKill = 0;

@@ -2,6 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { Transform } from "node:stream";
+import tls from "node:tls";
 
 /** What a company's proxy can do to a WebSocket request. */
 export const WEBSOCKET_FAULTS = ["ignores the request", "drops all frames", "closes after the upgrade"];
@@ -26,13 +27,15 @@ function breakWebSocket({ client, upstream }, fault) {
   });
 }
 
-export async function startProxy(nodes) {
+/** With `ca`, the proxy reaches the nodes over TLS. */
+export async function startProxy(nodes, ca) {
+  const secureContext = ca && tls.createSecureContext({ ca });
   const pairs = new Set();
   let next = 0;
   const server = createServer({ noDelay: true }, (client) => {
     if (proxy.isOffline) return client.destroy();
     const node = proxy.nodes[next++ % proxy.nodes.length];
-    const upstream = connect({ port: node.port, host: "127.0.0.1", noDelay: true });
+    const upstream = (ca ? tls.connect : connect)({ port: node.port, host: "127.0.0.1", secureContext }).setNoDelay();
     const pair = { client, upstream, node };
     pairs.add(pair);
     for (const [from, to] of [[client, upstream], [upstream, client]]) {
