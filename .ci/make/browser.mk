@@ -15,9 +15,12 @@ page-kill: build $(DEMO)/node_modules
 	@.ci/need "chromium --version" chromium
 	cd $(DEMO) && node screenshot.mjs --bin $(BIN) --kill
 
-page-web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready $(DEMO)/node_modules ## Build the React example from the packed @roomcast/client, and test it in Chromium
+page-web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready $(DEMO)/node_modules ## Build the React example from the packed @roomcast/client, and test it in Chromium and Firefox
 	@.ci/need "chromium --version" chromium
-	ROOMCAST_BIN=$(TESTED_BIN) npm_config_cache="$(NPM_CACHE)" node --test-reporter=spec $(WEB_CLIENT)/test/browser/example.test.mjs
+	@.ci/need "firefox-esr --version || firefox --version" firefox-esr
+	for browser in chromium firefox; do \
+		ROOMCAST_BIN=$(TESTED_BIN) npm_config_cache="$(NPM_CACHE)" node --test-reporter=spec $(WEB_CLIENT)/test/browser/example.test.mjs $$browser || exit; \
+	done
 
 page-console: build $(DEMO)/node_modules ## Try the operators' console in Chromium, with 1,000 clients and a killed node
 	@.ci/need "chromium --version" chromium

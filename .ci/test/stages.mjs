@@ -46,7 +46,7 @@ const ALL = [
     optimised({ target: "python", about: "the Python package" }),
     optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
     optimised({ target: "web", about: "the package for browsers" }),
-    optimised({ target: "page-web", about: "the React example in Chromium", nightly: true }),
+    optimised({ target: "page-web", about: "the React example in Chromium and Firefox", nightly: true }),
     optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
     optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),
     optimised({ target: "cluster-extras", about: "long cluster tests and rarer clients", after: ["rust-client"], nightly: true }),

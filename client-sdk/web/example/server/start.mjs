@@ -11,7 +11,7 @@ const pagePort = port + 20;
 const apiToken = randomBytes(32).toString("hex");
 
 mkdirSync(DATA_DIR, { recursive: true });
-writeFileSync(`${DATA_DIR}/api-tokens`, `example publish,sockets ${apiToken}\n`, { mode: 0o600 });
+writeFileSync(`${DATA_DIR}/api-tokens`, `example publish,read,sockets ${apiToken}\n`, { mode: 0o600 });
 // `roomcast dev` reads the policy from its data directory, and creates the JWT secret there.
 copyFileSync("server/policy.toml", `${DATA_DIR}/policy.toml`);
 

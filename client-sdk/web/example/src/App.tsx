@@ -1,18 +1,19 @@
 import { useConnection } from "@roomcast/client/react";
-import { Chat } from "./Chat.tsx";
+import { Channels, GENERAL } from "./Channels.tsx";
 import { Gauge } from "./Gauge.tsx";
 import { Inbox } from "./Inbox.tsx";
 import { People } from "./People.tsx";
-import { client } from "./roomcast.ts";
+import { useSession } from "./session.tsx";
 import { Toast } from "./Toast.tsx";
-import type { User } from "./users.ts";
+import type { Account } from "./users.ts";
 
 const SIGN_OUT_REASONS: Record<string, string> = {
   token_revoked: "An administrator has ended your session.",
   token_missing: "Your session has ended.",
 };
 
-export function App({ me }: { me: User }) {
+export function App({ onChange }: { onChange: (account?: Account) => void }) {
+  const { client, identity, me, org } = useSession();
   const { status, error } = useConnection(client);
   if (status === "failed") {
     const reason = error && SIGN_OUT_REASONS[error.code];
@@ -20,23 +21,27 @@ export function App({ me }: { me: User }) {
       <main className="card dialog" role="alert">
         <h1>{reason ? "You were signed out" : "Cannot connect"}</h1>
         <p className="muted">{reason ?? error?.message}</p>
-        <a className="primary" href="/">Sign in again</a>
+        <button className="primary" onClick={() => onChange()}>Sign in again</button>
       </main>
     );
   }
   return (
     <div className={`app ${status}`}>
       <header>
-        <h1>{me.org}</h1>
+        <h1>{org}</h1>
         <span className="connection" role="status">{status}</span>
-        <a href="/" title="Switch user">{me.name}</a>
+        <span className="muted">{me.name}</span>
+        {me.orgs.filter((other) => other !== org).map((other) => (
+          <button key={other} name="switch" onClick={() => onChange({ me, org: other })}>Switch to <span>{other}</span></button>
+        ))}
+        <button name="sign-out" onClick={() => onChange()}>Sign out</button>
       </header>
-      <Chat me={me} room={`chat:${me.org}`} />
+      <Channels />
       <aside>
-        <Gauge label="CPU" room={`gauge:${me.org}:cpu`} />
-        <Gauge label="Disk" room={`gauge:${me.org}:disk`} />
-        <People me={me} room={`chat:${me.org}`} />
-        <Inbox room={`inbox:${me.org}:${me.id}`} />
+        <Gauge label="CPU" room="gauge:cpu" />
+        <Gauge label="Disk" room="gauge:disk" />
+        <People room={GENERAL} />
+        <Inbox room={`inbox:${identity}`} />
       </aside>
       {status !== "reconnecting" && <Toast />}
     </div>

@@ -1,18 +1,21 @@
 import { useRoom } from "@roomcast/client/react";
+import { post } from "./api.ts";
 import { Composer } from "./Composer.tsx";
 import { Avatar, Problems, Time } from "./parts.tsx";
-import { client } from "./roomcast.ts";
-import type { User } from "./users.ts";
+import { useSession } from "./session.tsx";
+import { showError } from "./Toast.tsx";
+import { isAdmin } from "./users.ts";
 
 const PAGE = 30;
 
-export function Chat({ me, room }: { me: User; room: string }) {
+export function Chat({ room }: { room: string }) {
+  const session = useSession();
+  const { client, identity } = session;
   const { events, signals, ready, hasOlder, loadOlder, loadingOlder, gap, error } = useRoom(client, room, { last: PAGE });
   const messages = events.filter((event) => event.name === "message");
-  const typing = signals.filter(({ name, sender }) => name === "typing" && sender?.identity !== me.id).map(({ sender }) => sender?.data?.name);
+  const typing = signals.filter(({ name, sender }) => name === "typing" && sender?.identity !== identity).map(({ sender }) => sender?.data?.name);
   return (
-    <main className="card chat">
-      <h2>Team chat</h2>
+    <>
       <Problems gap={gap} error={error} />
       <div className="scroller">
         <div role="log">
@@ -27,6 +30,9 @@ export function Chat({ me, room }: { me: User; room: string }) {
                   <b>{name}</b> <Time at={at} />
                   <p>{data}</p>
                 </div>
+                {(sender?.identity === identity || isAdmin(session)) && (
+                  <button name="delete" onClick={() => post("delete", session, id).catch(showError)}>Delete</button>
+                )}
               </article>
             );
           })}
@@ -34,6 +40,6 @@ export function Chat({ me, room }: { me: User; room: string }) {
       </div>
       <small className="typing">{typing.length > 0 && `${typing.join(" and ")} ${typing.length > 1 ? "are" : "is"} typing…`}</small>
       <Composer room={room} />
-    </main>
+    </>
   );
 }

@@ -1,7 +1,8 @@
 import { type SyntheticEvent, useState } from "react";
-import { client } from "./roomcast.ts";
+import { useSession } from "./session.tsx";
 
 export function Composer({ room }: { room: string }) {
+  const { client } = useSession();
   const [draft, setDraft] = useState("");
   const [outbox, setOutbox] = useState<{ text: string; error?: Error }[]>([]);
 

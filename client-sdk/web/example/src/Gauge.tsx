@@ -1,10 +1,10 @@
 import { useRoom } from "@roomcast/client/react";
 import { Problems } from "./parts.tsx";
-import { client } from "./roomcast.ts";
+import { useSession } from "./session.tsx";
 
 export function Gauge({ label, room }: { label: string; room: string }) {
   // Only the newest value matters, so a gap needs no warning.
-  const { events, error } = useRoom(client, room, { last: 1 });
+  const { events, error } = useRoom(useSession().client, room, { last: 1 });
   const value = events.findLast((event) => event.name === "gauge")?.data;
   return (
     <section className="card gauge">

@@ -1,9 +1,9 @@
 import { useRoom } from "@roomcast/client/react";
 import { Problems, Time } from "./parts.tsx";
-import { client } from "./roomcast.ts";
+import { useSession } from "./session.tsx";
 
 export function Inbox({ room }: { room: string }) {
-  const { events, ready, gap, error } = useRoom(client, room, { last: 50 });
+  const { events, ready, gap, error } = useRoom(useSession().client, room, { last: 50 });
   const notices = events.filter((event) => event.name === "notice").reverse();
   return (
     <section className="card inbox">

@@ -1,10 +1,10 @@
 import { post } from "./api.ts";
 import { Avatar } from "./parts.tsx";
 import { showError, Toast } from "./Toast.tsx";
-import { ORGS, type User, usersOf } from "./users.ts";
+import { type Account, isAdmin, ORGS, usersOf } from "./users.ts";
 
-export function Login() {
-  const signIn = (user: User) => post("login", user).then(() => location.assign(`/?user=${user.id}`), showError);
+export function Login({ onSignIn }: { onSignIn: (account: Account) => void }) {
+  const signIn = (account: Account) => post("login", account).then(() => onSignIn(account), showError);
   return (
     <main className="card dialog">
       <h1>Team room</h1>
@@ -12,9 +12,9 @@ export function Login() {
       {ORGS.map((org) => (
         <section key={org}>
           <h2>{org}</h2>
-          {usersOf(org).map((user) => (
-            <button key={user.id} className="row" onClick={() => signIn(user)}>
-              <Avatar name={user.name} /> {user.name} {user.isAdmin && <small>Administrator</small>}
+          {usersOf(org).map((me) => (
+            <button key={me.id} name={`${me.id}-${org}`} className="row" onClick={() => signIn({ me, org })}>
+              <Avatar name={me.name} /> {me.name} {isAdmin({ me, org }) && <small>Administrator</small>}
             </button>
           ))}
         </section>

@@ -1,13 +1,15 @@
 import { usePresence } from "@roomcast/client/react";
 import { post } from "./api.ts";
 import { Avatar, Problems } from "./parts.tsx";
-import { client } from "./roomcast.ts";
+import { useSession } from "./session.tsx";
 import { showError } from "./Toast.tsx";
-import { type User, usersOf } from "./users.ts";
+import { identityIn, isAdmin, usersOf } from "./users.ts";
 
 const STATUSES = ["Busy", "In a meeting", "At lunch"];
 
-export function People({ me, room }: { me: User; room: string }) {
+export function People({ room }: { room: string }) {
+  const session = useSession();
+  const { client, me, org } = session;
   const { users, error } = usePresence(client, room);
   return (
     <section className="card people">
@@ -20,8 +22,8 @@ export function People({ me, room }: { me: User; room: string }) {
       </div>
       <Problems error={error} />
       <ul>
-        {usersOf(me.org).map((person) => {
-          const user = users.find(({ identity }) => identity === person.id);
+        {usersOf(org).map((person) => {
+          const user = users.find(({ identity }) => identity === identityIn(org, person.id));
           const tabs = user?.sockets.filter(({ state }) => state === "connected").length ?? 0;
           // A client can set any JSON value as its status.
           const status = STATUSES.find((known) => known === user?.status) ?? "Online";
@@ -32,8 +34,8 @@ export function People({ me, room }: { me: User; room: string }) {
                 <p>{person.name}</p>
                 <small>{tabs ? status : user ? "Away" : "Offline"}{tabs > 1 && ` · ${tabs} tabs`}</small>
               </div>
-              {person !== me && <button name="nudge" onClick={() => post("nudge", me, person).catch(showError)}>Nudge</button>}
-              {person !== me && me.isAdmin && <button name="kick" onClick={() => post("kick", me, person).catch(showError)}>Kick</button>}
+              {person !== me && <button name="nudge" onClick={() => post("nudge", session, person.id).catch(showError)}>Nudge</button>}
+              {person !== me && isAdmin(session) && <button name="kick" onClick={() => post("kick", session, person.id).catch(showError)}>Kick</button>}
             </li>
           );
         })}

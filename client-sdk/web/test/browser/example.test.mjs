@@ -1,9 +1,9 @@
-// Plays the React example in Chromium against three members and a gateway. Each step continues from the previous one.
+// Plays the React example against three members and a gateway. Each step continues from the previous one.
+// The argument selects the browser: chromium or firefox.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, before, describe, test } from "node:test";
 import { io } from "socket.io-client";
-import { startChromium } from "../../../../node/demo/browser.mjs";
 import { claimPorts } from "../../../../cluster-tests/launchers/launcher.mjs";
 import { AUDIENCE, startCluster, until } from "../support/cluster.mjs";
 import { startProxy } from "../support/proxy.mjs";
@@ -14,9 +14,14 @@ import { openTab, PHONE } from "./tab.mjs";
 const TOKEN_SECONDS = 8;
 const SHORT_TIMES = "--jwt-recheck 1s --resume-window 3s --retention 3s --retention-min 3s --ping-interval-ms 1000 --ping-timeout-ms 3000";
 const MESSAGES = "article p";
+const RELEASES = ["Version 2 is tagged", "The notes are online", "The archives too"];
 const NOTICES = ".inbox li p";
 
-let cluster, proxy, chromium, project, stopServer, url;
+const [ACME, GLOBEX] = ["/org-acme", "/org-globex"];
+const [, , browserName = "chromium"] = process.argv;
+const isChromium = browserName === "chromium";
+
+let cluster, proxy, browser, project, stopServer, url;
 let ada, adaAgain, grace, hedy;
 const tabs = [];
 /** All messages of Acme's chat. */
@@ -45,7 +50,7 @@ async function deploy({ flags, tokenSeconds, ...size }) {
 }
 
 async function open(path) {
-  tabs.push(await openTab(chromium, url + path));
+  tabs.push(await openTab(browser, url + path));
   return tabs.at(-1);
 }
 
@@ -61,11 +66,12 @@ async function say(tab, text) {
   said.push(text);
 }
 
+const post = async (path) => (await fetch(`${url}/api/${path}`, { method: "POST" })).status;
 const allShowTheChat = () => Promise.all([ada, adaAgain, grace].map((tab) => tab.shows(MESSAGES, said)));
 
 /** Sends requests as a user who does not use the page. */
 async function withSocket(claims, action) {
-  const socket = io(cluster.nodes[0].url, { auth: { token: cluster.token(claims) }, transports: ["websocket"], forceNew: true });
+  const socket = io(`${cluster.nodes[0].url}/org-${claims.org}`, { auth: { token: cluster.token(claims) }, transports: ["websocket"], forceNew: true });
   await action((...args) => socket.timeout(60_000).emitWithAck(...args)).finally(() => socket.close());
 }
 
@@ -79,10 +85,13 @@ const step = (name, action) => test(name, async () => {
   });
 });
 
-describe("the packed package in Chromium", () => {
+/** Only the DevTools protocol can freeze a tab, take it offline and show its frames. */
+const devToolsStep = (name, action) => isChromium && step(name, action);
+
+describe(`the packed package in ${browserName}`, () => {
   before(async () => {
     proxy = await startProxy([]);
-    chromium = await startChromium();
+    browser = await (await import(`./${browserName}.mjs`)).launch();
     project = await buildProject(proxy.url);
     await deploy({ members: 3, gateways: 1, flags: SHORT_TIMES.split(" "), tokenSeconds: TOKEN_SECONDS });
   });
@@ -91,7 +100,7 @@ describe("the packed package in Chromium", () => {
     stopServer?.();
     proxy?.close();
     cluster?.stop();
-    await chromium?.stop();
+    await browser?.stop();
   });
 
   test("the plumbing has at most ten lines", () => {
@@ -101,7 +110,7 @@ describe("the packed package in Chromium", () => {
 
   step("presence merges a user's tabs, with the status", async () => {
     hedy = await signIn("hedy");
-    hedy.events.on("Network.webSocketFrameSent", ({ requestId, response }) => {
+    hedy.events?.on("Network.webSocketFrameSent", ({ requestId, response }) => {
       if (response.payloadData.includes('["token",')) renewals[requestId] = (renewals[requestId] ?? 0) + 1;
     });
     proxy.nodes = [cluster.nodes[3]];
@@ -144,9 +153,9 @@ describe("the packed package in Chromium", () => {
   });
 
   step("HTML stays text, and data of the wrong type is not rendered", async () => {
-    await withSocket({ sub: "alan", org: "acme" }, async (request) => {
-      const wrong = [{ text: {} }, null, Buffer.from("binary")].map((data) => ["publish", "chat:acme", "message", data]);
-      for (const args of [["status", { text: {} }], ["join", "chat:acme"], ...wrong]) assert.ok((await request(...args)).ok);
+    await withSocket({ sub: "alan@acme", org: "acme" }, async (request) => {
+      const wrong = [{ text: {} }, null, Buffer.from("binary")].map((data) => ["publish", "chat:general", "message", data]);
+      for (const args of [["status", { text: {} }], ["join", "chat:general"], ...wrong]) assert.ok((await request(...args)).ok);
       await ada.shows(".toast", /validate has rejected/);
       await ada.shows("#alan small", "Online");
     });
@@ -170,7 +179,7 @@ describe("the packed package in Chromium", () => {
     });
   }
 
-  step("an offline tab says so, and then catches up and sends its message", async () => {
+  devToolsStep("an offline tab says so, and then catches up and sends its message", async () => {
     const setOffline = (offline) => grace.call("Network.emulateNetworkConditions", { offline, latency: 0, downloadThroughput: -1, uploadThroughput: -1 });
     await setOffline(true);
     assert.deepEqual(await grace.run(async () => [navigator.onLine, await fetch("/").then(() => true, () => false)]), [false, false]);
@@ -186,7 +195,7 @@ describe("the packed package in Chromium", () => {
     await grace.shows(".pending, .problem", []);
   });
 
-  step("a frozen tab outlasts its session and token, catches up, and shows a gap only where events have expired", async () => {
+  devToolsStep("a frozen tab outlasts its session and token, catches up, and shows a gap only where events have expired", async () => {
     await ada.shows("#grace small", "Busy");
     await grace.run(() => {
       window.trace = [];
@@ -199,10 +208,10 @@ describe("the packed package in Chromium", () => {
     await ada.shows("#grace small", /Away|Offline/);
     // An inbox retains 50 notices.
     const notices = Array.from({ length: 52 }, (_, number) => `Notice ${number}`);
-    for (const notice of notices) await cluster.publish("inbox:acme:grace", "notice", notice);
+    for (const notice of notices) await cluster.publish("inbox:grace@acme", "notice", notice, { namespace: ACME });
     await ada.shows("#grace small", "Offline");
     await say(ada, "Sent after the session has expired");
-    await until(async () => Date.now() > expiry && (await cluster.api("history?room=inbox:acme:grace")).events.length === 50);
+    await until(async () => Date.now() > expiry && (await cluster.api(`history?namespace=${ACME}&room=inbox:grace@acme`)).events.length === 50);
 
     await grace.call("Page.setWebLifecycleState", { state: "active" });
     await allShowTheChat();
@@ -234,27 +243,79 @@ describe("the packed package in Chromium", () => {
     await grace.shows(".people small", ["Online", "Busy", "Offline"]);
   });
 
-  step("tokens are renewed without a reconnect", async () => {
+  devToolsStep("tokens are renewed without a reconnect", async () => {
     // A renewal is due after half of a token's time, so such a connection has outlasted its first token.
     await until(() => Object.values(renewals).some((count) => count >= 4));
   });
 
   step("another organisation sees nothing", async () => {
-    await cluster.publish("chat:globex", "message", "Only for Globex");
+    await cluster.publish("chat:general", "message", "Only for Globex", { namespace: GLOBEX });
     await hedy.shows(`${MESSAGES}, ${NOTICES}`, "Only for Globex");
-    await withSocket({ sub: "hedy", org: "globex" }, async (request) => {
-      for (const room of ["chat:acme", "inbox:acme:ada", "gauge:acme:cpu", "inbox:globex:emmy"]) {
-        for (const [name, ...args] of [["join"], ["history"], ["presence"], ["publish", "message", "hello"]]) {
-          assert.equal((await request(name, room, ...args)).error?.code, "forbidden");
-        }
+    await withSocket({ sub: "hedy@globex", org: "globex" }, async (request) => {
+      for (const [name, ...args] of [["join"], ["history"], ["presence"], ["publish", "message", "hello"]]) {
+        assert.equal((await request(name, "inbox:emmy@globex", ...args)).error?.code, "forbidden");
       }
     });
-    for (const user of ["hedy", "grace"]) assert.equal((await fetch(`${url}/api/kick?user=${user}&target=ada`, { method: "POST" })).status, 403);
+    const intruder = io(cluster.nodes[0].url + ACME, { auth: { token: cluster.token({ sub: "hedy@globex", org: "globex" }) }, forceNew: true });
+    assert.equal((await new Promise((resolve) => intruder.on("connect_error", resolve))).data.code, "forbidden");
+    for (const user of ["hedy", "grace"]) assert.equal(await post(`kick?user=${user}&target=alan`), 403);
+  });
+
+  step("unread counts follow messages and deletions, also those during an absence", async () => {
+    await grace.click("[name=releases]");
+    await grace.shows(".chat .empty", "No messages yet.");
+    const write = async (text) => {
+      await grace.type(text);
+      await grace.click("form button");
+      await grace.shows(MESSAGES, new RegExp(text));
+    };
+    await write("Version 2 is tagged");
+    await write("The password is moth");
+    await ada.shows("nav button", ["#general", "#releases2", "#random"]);
+    await ada.view("unread");
+    await ada.go("about:blank");
+    await write("The notes are online");
+    await write("The archives too");
+    await grace.click("article:nth-of-type(2) [name=delete]");
+    await grace.shows(MESSAGES, RELEASES);
+    await ada.go(`${url}/?user=ada`);
+    await ada.shows(".badge", "3");
+    await ada.click("[name=releases]");
+    await ada.shows(`${MESSAGES}, .badge`, RELEASES);
+  });
+
+  step("only the author or an administrator deletes a message, and it leaves every screen", async () => {
+    const { events: [{ offset }] } = await cluster.api(`history?namespace=${ACME}&room=chat:releases`);
+    assert.deepEqual([await post(`delete?user=alan&target=${offset}`), await post(`delete?user=hedy&target=${offset}`)], [403, 404]);
+    await ada.click("article [name=delete]");
+    for (const tab of [ada, grace]) await tab.shows(MESSAGES, RELEASES.slice(1));
+  });
+
+  step("a switch of organisation and a sign-out carry nothing over, without a reload", async () => {
+    await ada.run(() => (window.isSamePage = true));
+    await ada.type("A draft for Acme");
+    await ada.click("[name=switch]");
+    await ada.shows(`h1, ${MESSAGES}, ${NOTICES}`, ["globex", "Only for Globex"]);
+    assert.equal(await ada.run(() => document.querySelector("input").value), "");
+    await Promise.all([hedy.shows("#ada small", "Online"), grace.shows("#ada small", "Offline")]);
+    await ada.view("switched", PHONE);
+    await ada.click("[name=sign-out]");
+    await ada.shows("h1", "Team room");
+    await hedy.shows("#ada small", "Offline");
+    await ada.view("login");
+    await ada.click("[name=alan-acme]");
+    await ada.shows(NOTICES, "Ada Lovelace nudged you.");
+    await ada.click("[name=releases]");
+    await ada.shows(MESSAGES, RELEASES.slice(1));
+    await ada.type("Thank you");
+    await ada.click("form button");
+    await grace.shows("article b", ["Grace Hopper", "Grace Hopper", "Alan Turing"]);
+    assert.ok(await ada.run(() => window.isSamePage));
   });
 
   step("the script-tag bundle continues from each user's stored position", async () => {
-    const path = (user) => `/plain.html?user=${user}&url=${proxy.url}`;
-    const publish = (text) => cluster.publish("chat:globex", "message", text);
+    const path = (user) => `/plain.html?user=${user}&url=${proxy.url}${GLOBEX}`;
+    const publish = (text) => cluster.publish("chat:general", "message", text, { namespace: GLOBEX });
     const tab = await open(path("emmy"));
     await tab.shows("output, li", "ready");
     await publish("one");
@@ -274,7 +335,7 @@ describe("the packed package in Chromium", () => {
     await Promise.all(tabs.map((tab) => tab.close()));
     // From here on, sessions and tokens outlast every wait, so that an expiry cannot make a step pass.
     await deploy({ members: 1, flags: ["--resume-window", "5m"], tokenSeconds: 3600 });
-    const members = async (away) => (await cluster.api(`members?room=chat:acme&away=${away}`)).members;
+    const members = async (away) => (await cluster.api(`members?namespace=${ACME}&room=chat:general&away=${away}`)).members;
     // On a busy machine, Chromium can end a tab before its `pagehide` handler has run.
     await until(async () => {
       const tab = await signIn("alan");
@@ -295,8 +356,10 @@ describe("the packed package in Chromium", () => {
     await grace.shows("h1, .muted", ["You were signed out", "Your session has ended."]);
   });
 
-  test("the consoles have no errors, except for Chromium's own reports of the broken connections", () => {
-    const isOutage = (text) => /^WebSocket (connection to|is already in CLOSING)|^Failed to load resource: (net::ERR_|.*\/socket\.io\/\?)/.test(text);
-    assert.deepEqual(tabs.flatMap(({ errors }) => errors).filter((text) => !isOutage(text)), []);
+  test("the consoles have no errors, except for the browser's own reports of the broken connections", () => {
+    const outage = isChromium
+      ? /^WebSocket (connection to|is already in CLOSING)|^Failed to load resource: (net::ERR_|.*\/socket\.io\/\?)/
+      : /^(Firefox can’t establish a connection|The connection to|Cross-Origin Request Blocked).*\/socket\.io\/\?/;
+    assert.deepEqual(tabs.flatMap(({ errors }) => errors).filter((text) => !outage.test(text)), []);
   });
 });
