@@ -47,7 +47,9 @@ assert.deepEqual(Object.keys(present).sort(), Object.keys(page).sort());
 const changed = new Promise((resolve) => socket.once("presence", resolve));
 await muted.emitWithAck("status", "busy");
 const diff = await changed;
-assert.deepEqual([diff.room, diff.from, diff.update], ["lobby", present.offset, [{ id: muted.id, data: null, status: "busy" }]]);
+const [{ status_at, ...update }] = diff.update;
+assert.deepEqual([diff.room, diff.from, update], ["lobby", present.offset, { id: muted.id, data: null, status: "busy" }]);
+assert.ok(Math.abs(Date.now() - status_at) < 60_000, `status_at is ${status_at}`);
 
 console.log(JSON.stringify(await socket.emitWithAck("join", muted.id)));
 process.exit();

@@ -21,7 +21,10 @@ shows grace "$globex, (server): last"
 api() { curl -s -o /dev/null -w '%{http_code}' --cacert ca/service.crt "https://127.0.0.11:4000$1" "${@:2}"; }
 test "$(api /metrics)" = 401
 test "$(api /metrics -H "authorization: Bearer $(cat secrets/prometheus-token)")" = 200
-test "$(api /v1/rooms -H "authorization: Bearer $(cat secrets/app-token)")" = 403
+test "$(api /v1/slow -H "authorization: Bearer $(cat secrets/app-token)")" = 403
+public() { curl -s -o /dev/null -w '%{http_code}' --cacert ca/service.crt "https://localhost:4443$1" -H "authorization: Bearer $(cat "secrets/$2")"; }
+test "$(public '/v1/history?namespace=/org-acme&room=chat:general' app-token)" = 200
+test "$(public /v1/status ops-token)" = 403
 for n in 1 2 3; do test -f node$n/data/node.json; done
 
 # The fourth node is a gateway.

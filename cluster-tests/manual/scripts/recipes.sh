@@ -68,6 +68,12 @@ process.exit(0);
 END
 node presence.mjs
 
+### cursors
+roomcast dev --nodes 1 > dev.log 2>&1 &
+await_text "ready: open" dev.log
+for user in ada bob; do node cursors.mjs $user > $user.log 2>&1 & done
+await_text "ada 10 20" bob.log
+
 ### follow
 roomcast dev --nodes 1 > dev.log 2>&1 &
 await_ready 3001 3000

@@ -70,3 +70,7 @@ node say.mjs "$GRACE" globex chat:general last
 shows grace "$globex, grace: My own company, grace: last"
 await_text "node $id restarted" dev.log
 await_ready 3001 3002 3003
+
+### publish-from-your-server
+shows bob "$acme, ada: one, ada: two, ada: three, (server): Your report is ready"
+shows ada "$acme, ada: one, ada: two, ada: three"
