@@ -15,6 +15,12 @@ function lockedPackages(dir) {
   return Object.entries(packages).filter(([path]) => /^node_modules\/(?!@roomcast)/.test(path)).map(([path, { version }]) => `${path}@${version}`);
 }
 
+/** The example's lock file omits the dependencies of the linked package, so npm would take their newest versions. */
+function lockedDependencies(dir) {
+  const { packages } = JSON.parse(readFileSync(join(dir, "package-lock.json")));
+  return Object.keys(packages[""].dependencies).map((name) => `${name}@${packages[`node_modules/${name}`].version}`);
+}
+
 /** Installs, checks the types and builds. Returns the project's directory. */
 export async function buildProject(roomcastUrl) {
   const root = mkdtempSync(join(tmpdir(), "roomcast-vite-"));
@@ -25,7 +31,7 @@ export async function buildProject(roomcastUrl) {
 
   cpSync(EXAMPLE, dir, { recursive: true, filter: (path) => !["node_modules", "dist", "roomcast-data"].includes(basename(path)) });
   const { stdout: tarball } = await npm(join(EXAMPLE, ".."), "pack", "--silent", "--ignore-scripts", "--pack-destination", root);
-  await npm(dir, "install", "--prefer-offline", "--include=dev", join(root, tarball.trim()));
+  await npm(dir, "install", "--prefer-offline", "--include=dev", join(root, tarball.trim()), ...lockedDependencies(join(EXAMPLE, "..")));
   const locked = [EXAMPLE, join(EXAMPLE, "..")].flatMap(lockedPackages);
   assert.deepEqual(lockedPackages(dir).filter((name) => !locked.includes(name)), []);
   await npm(dir, "run", "build");
