@@ -61,13 +61,14 @@ function eventLine(namespace, logged, onDeleted) {
 }
 
 /**
- * Returns the offset that the notice of a deletion names, or null for any other event.
+ * Returns the offsets that the notice of a deletion names. Any other event names none.
  * @param {import("./answers.js").Logged} logged
  */
-function deletedOffset({ event, origin, args }) {
-  const offset = /** @type {{ offset?: unknown } | null | undefined} */ (args[0])?.offset;
-  const isNotice = event === "roomcast:deleted" && origin === "server";
-  return isNotice && typeof offset === "string" ? offset : null;
+function deletedOffsets({ event, origin, args }) {
+  if (event !== "roomcast:deleted" || origin !== "server") return [];
+  const notice = /** @type {Record<string, unknown>} */ (args[0] ?? {});
+  const offsets = [notice.offset, notice.former_offsets].flat();
+  return offsets.filter((offset) => typeof offset === "string");
 }
 
 /**
@@ -137,10 +138,10 @@ export function live(namespace, room, signal) {
       remark("Live from here, including joins and leaves");
     },
     event(event) {
-      const deleted = deletedOffset(event);
-      if (deleted === null) return add(() => eventLine(namespace, event, markDeleted));
+      const deleted = deletedOffsets(event);
+      if (!deleted.length) return add(() => eventLine(namespace, event, markDeleted));
       // The deleted event may still wait to be rendered.
-      deletions.add(deleted);
+      for (const offset of deleted) deletions.add(offset);
       drawing ??= setTimeout(draw, DRAW_MS);
     },
     lifecycle: (record) => add(() => lifecycleLine(namespace, record)),

@@ -4,7 +4,7 @@ import { request } from "./request.js";
 import { backoff, CLOSED, ignore, Scope } from "./scope.js";
 import { fetchToken, haveSameClaims, retryStale, type Token, tryToken } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
-import { deletedId, type Entry, type Session, snapshot, toEvent } from "./wire.js";
+import { deletedIds, type Entry, type Session, snapshot, toEvent } from "./wire.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
@@ -305,8 +305,8 @@ export class Connection {
     for (const observer of this.observers) observer.received?.(entry);
     if (!isDirect && !own.length) return;
     const { onEvent, onDelete } = this.options;
-    const id = deletedId(entry);
-    if (id) return void guard("onDelete", () => onDelete?.({ id, rooms: own }), this.report);
+    const ids = deletedIds(entry);
+    if (ids) return ids.forEach((id) => void guard("onDelete", () => onDelete?.({ id, rooms: own }), this.report));
     const direct = onEvent && this.accept(entry, own);
     if (direct) void guard("onEvent", () => onEvent(direct), this.report);
   }

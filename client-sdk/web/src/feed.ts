@@ -6,7 +6,7 @@ import type { Progress } from "./progress.js";
 import { withTimeout } from "./request.js";
 import { backoff, ignore, Scope } from "./scope.js";
 import type { Page, SubscribeOptions } from "./types.js";
-import { deletedId, type Entry, isAfter, isOffset, isSameEpoch } from "./wire.js";
+import { deletedIds, type Entry, isAfter, isOffset, isSameEpoch } from "./wire.js";
 
 /** Further events are read from the history after the handler has caught up. */
 const QUEUE_EVENTS_MAX = 1024;
@@ -136,14 +136,17 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   function handle(entry: Entry): Promise<void> | void {
     const finish = () => advance(entry.offset, entry.rooms);
-    const id = deletedId(entry);
-    return (id ? announce(id, entry) : deliver("onEvent", entry))?.then(finish) ?? finish();
+    const ids = deletedIds(entry);
+    return (ids ? announce(ids, entry) : deliver("onEvent", entry))?.then(finish) ?? finish();
   }
 
-  function announce(id: string, notice: Entry): Promise<unknown> | undefined {
+  function announce([id, ...others]: string[], notice: Entry): Promise<unknown> | undefined {
+    if (!id) return;
     deleted?.add(id);
     scope.check();
-    return guard("onDelete", () => options.onDelete?.({ id, rooms: notice.rooms.filter((room) => rooms.includes(room)) }), connection.report);
+    const own = notice.rooms.filter((room) => rooms.includes(room));
+    const next = () => announce(others, notice);
+    return guard("onDelete", () => options.onDelete?.({ id, rooms: own }), connection.report)?.then(next) ?? next();
   }
 
   function advance(offset: string, changed?: string[]): void {

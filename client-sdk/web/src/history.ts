@@ -3,7 +3,7 @@
 import { hasCode } from "./errors.js";
 import type { Membership } from "./membership.js";
 import type { Scope } from "./scope.js";
-import { compare, deletedId, type Entry, isAfter } from "./wire.js";
+import { compare, deletedIds, type Entry, isAfter } from "./wire.js";
 
 const PAGE_EVENTS_MAX = 500;
 /** Three lost links reduce the largest page to one event. */
@@ -116,7 +116,7 @@ async function readPages(membership: Membership, scope: Scope, rooms: string[], 
     // Before this offset, a room has events that no page contains.
     const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
     const entries = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
-    const known = entries.filter((entry) => !deletedId(entry));
+    const known = entries.filter((entry) => !deletedIds(entry));
     const taken = known.slice(-wanted);
     const isCut = known.length > wanted;
     notices += entries.length - known.length;

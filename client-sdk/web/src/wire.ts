@@ -67,10 +67,11 @@ export function toEvent({ event, args, offset, at, rooms, origin, sender, stored
   return { name: event, data: args[0], args, id, at, rooms: rooms.filter((room) => own.includes(room)), origin, sender };
 }
 
-/** Returns the ID of the deleted event if the entry is the notice of a deletion. */
-export function deletedId({ event, origin, args: [notice] }: Pick<Entry, "event" | "origin" | "args">): string | undefined {
-  const offset = (notice as { offset?: unknown } | null | undefined)?.offset;
-  return event === "roomcast:deleted" && origin === "server" && typeof offset === "string" ? offset : undefined;
+/** Returns every ID that the deleted event has had, if the entry is the notice of a deletion. A restore or a split adds an ID. */
+export function deletedIds({ event, origin, args: [notice] }: Pick<Entry, "event" | "origin" | "args">): string[] | undefined {
+  if (event !== "roomcast:deleted" || origin !== "server") return;
+  const { offset, former_offsets } = (notice ?? {}) as Record<string, unknown>;
+  return typeof offset === "string" ? [offset, former_offsets].flat().filter((id) => typeof id === "string") : undefined;
 }
 
 export const isOffset = (text: string): boolean => /^[0-9a-z]+(\.[0-9a-z]+){2}$/.test(text);

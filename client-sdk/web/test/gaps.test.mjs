@@ -110,4 +110,23 @@ serially("a gap", () => {
     await becomes(() => presence.get().members.filter(({ state }) => state === "connected").map(({ id }) => id), [ada.client.state.get().id]);
     assert.deepEqual((await follow(ada.client, room, { persist: "inbox" })).log, ["gap", "restored", "live"]);
   });
+
+  it("drops an event that is deleted after a restore has changed its ID", async (t) => {
+    const [ada, room, [node], deleted] = [await user(t), unique(), cluster.nodes, []];
+    const run = (...args) => promisify(execFile)(cluster.binary, args, { cwd: cluster.dir });
+    await follow(ada.client, room, { onDelete: ({ id }) => deleted.push(id) });
+    const store = await watch(ada.client.room(room));
+    const { id } = await ada.client.publish(room, "n", "spam");
+    await becomes(() => dataOf(store.get()), ["spam"]);
+    await run("backup", "--api", node.api, "--token-file", "api-tokens", "--to", "later-backup");
+    await ada.offline(async () => {
+      await node.kill();
+      rmSync(node.dataDir, { recursive: true });
+      await run("restore", "--from", "later-backup", ...node.identity);
+      await node.start();
+    });
+    await ada.client.publish(room, "n", "kept");
+    await cluster.api("delete-event", { offset: id, notify: true });
+    await becomes(() => [dataOf(store.get()), store.get().gap, deleted.length, deleted[1]], [["kept"], undefined, 2, id]);
+  });
 });

@@ -99,6 +99,15 @@ concurrently("a deletion", () => {
 });
 
 concurrently("an event on behalf of a user", () => {
+  it("fails alone at a node that rejects the whole batch, as version 0.3 does", async () => {
+    const rejection = () => Response.json({ ok: false, error: { code: "invalid", message: "unknown field `sender`" } }, { status: 400 });
+    const released = async (url, init) => (init.body.includes('"sender"') ? rejection() : fetch(url, init));
+    const [room, old] = [unique(), new ServerClient({ url, token: cluster.apiToken, fetch: released })];
+    const results = await Promise.allSettled([{}, { sender: { identity: "ada" } }, {}].map((options, value) => old.publish(room, "n", value, options)));
+    assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
+    assert.deepEqual(dataOf(await server.history(room)), [0, 2]);
+  });
+
   it("has that sender and the server's origin, and ends the user's signals", async (t) => {
     const [ada, bob, room] = [await user(t), await user(t), unique()];
     const store = await watch(ada.client.room(room));

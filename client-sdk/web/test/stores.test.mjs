@@ -1,6 +1,7 @@
 // The room store and the presence store.
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { becomes, codesOf, concurrently, dataOf, fail, follow, NO_RECOVERY, range, startFixture, unique, until, watch } from "./fixture.mjs";
 
 const { cluster, user, fill, hasMembers } = await startFixture();
@@ -107,6 +108,21 @@ concurrently("presence", () => {
       await becomes(() => statusIn(store), status);
       assert.equal(statusIn(await watch((await user(t)).client.presence(room))), status);
     }
+  });
+
+  it("keeps a user's newest status after an older tab has lost its session", async (t) => {
+    const [sub, room] = [unique("user"), unique()];
+    const [older, newer] = [await user(t, { ...NO_RECOVERY, sub }), await user(t, { sub })];
+    const [, store] = await Promise.all([older, newer].map(({ client }) => watch(client.presence(room))));
+    const statuses = () => store.get().users[0].sockets.map(({ status }) => status);
+    older.client.setStatus("lunch");
+    await becomes(statuses, ["lunch", undefined]);
+    // The age omits the latency of the repeated request, which must be shorter than this.
+    await sleep(2000);
+    newer.client.setStatus("working");
+    await becomes(statuses, ["working", "lunch"]);
+    await older.offline(() => becomes(statuses, ["working"]));
+    await becomes(statuses, ["working", "lunch"]);
   });
 
   const statusOf = (store, { client }) => store.get().members.find(({ id }) => id === client.state.get().id)?.status;

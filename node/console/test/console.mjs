@@ -183,7 +183,8 @@ async function checkDelete(window, api) {
   claim("nothing is deleted before the confirmation", before.pop() === "spam-logged");
   await press(window, "Delete");
   await soon("the deletion is reported", dialogSays(window, "The event is deleted"));
-  await soon("history loses only that event", async () => `${await history()}` === `${before}`);
+  const expected = `${[...before, "roomcast:deleted"]}`;
+  await soon("a notice replaces only that event", async () => `${await history()}` === expected);
   claim("the list no longer shows the event", !(await list()).includes("spam-logged"));
   await press(window, "Close");
 }

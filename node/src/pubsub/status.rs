@@ -3,25 +3,42 @@
 use bytes::Bytes;
 use roomcast_proto::socketio::{args, plain};
 use roomcast_types::limits::{STATUS_BYTES_MAX, STATUS_DEPTH_MAX};
+use serde::Deserialize;
 
 use super::reply::{Code, Refusal};
+use super::request;
 use crate::socketio::{Event, Operation, Socket};
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Options {
+    /// How long ago the user chose the status.
+    age_ms: Option<u64>,
+}
 
 /// Validates a `status` request, and returns the operation that applies it.
 pub(super) fn operation(socket: &Socket, event: &Event) -> Result<Operation, Refusal> {
-    socket.set_status(read(event)?).ok_or_else(|| {
+    let age_ms = read_age(event)?;
+    socket.set_status(read(event)?, age_ms).ok_or_else(|| {
         let message = "status needs feature level 6; finish the cluster's upgrade";
         Refusal::new(Code::Unavailable, message)
     })
 }
 
+/// A second argument of any other form is rejected, because it suggests a status per room.
+fn read_age(event: &Event) -> Result<u64, Refusal> {
+    let options = match event.args.len() {
+        0 | 1 => return Ok(0),
+        2 => request::options::<Options>(event).ok(),
+        _ => None,
+    };
+    options.and_then(|options| options.age_ms).ok_or_else(|| {
+        Refusal::invalid("status takes one value for all rooms, and optionally { age_ms }")
+    })
+}
+
 /// Returns the status as compact JSON, or nothing for `null`.
 fn read(event: &Event) -> Result<Bytes, Refusal> {
-    if event.args.len() > 1 {
-        return Err(Refusal::invalid(
-            "status takes one argument, which applies to all rooms",
-        ));
-    }
     let Some(status) = event.args.first() else {
         return Ok(Bytes::new());
     };

@@ -26,6 +26,8 @@ interface Publish {
   failure?: Failure;
   /** The attempts that may have been applied, including one in flight. */
   uncertain: number;
+  /** Whether it gets a batch of its own, because one of the publishes in its batch was invalid. */
+  isAlone?: boolean;
 }
 
 interface Queue {
@@ -48,6 +50,7 @@ function nextBatch({ publishes }: Queue): Publish[] {
     length += publish.json.length;
     if (batch.length === BATCH_EVENTS_MAX || (batch.length && length > BATCH_LENGTH_MAX)) break;
     batch.push(publish);
+    if (publish.isAlone) break;
   }
   return batch;
 }
@@ -98,12 +101,14 @@ export class Batches {
       ({ outcomes }) => outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error))),
       (failure: Failure) => failure,
     );
+    const isSplit = batch.length > 1 && results instanceof Failure && results.wire.code === "invalid";
     let retried: Failure | undefined;
     for (const [index, publish] of batch.entries()) {
       const result = Array.isArray(results) ? results[index] : results;
       if (!(result instanceof Failure)) publish.offset ??= result;
       else {
-        publish.failure = result;
+        if (isSplit) publish.isAlone = true;
+        else publish.failure = result;
         if (!result.isUncertain) publish.uncertain--;
         if (result.isTemporary) retried = result;
       }

@@ -1,8 +1,8 @@
 import { hasCode, RoomcastError } from "../errors.js";
 import type { AnyEvents, Member, RoomEvent, Rooms } from "../types.js";
-import { type Arguments, deletedId, randomKey, roomList } from "../wire.js";
+import { type Arguments, deletedIds, randomKey, roomList } from "../wire.js";
 import { Batches } from "./batches.js";
-import { decode, encode, toDeletion, type WireEvent } from "./events.js";
+import { decode, encode, toDeletions, type WireEvent } from "./events.js";
 import { follow } from "./follow.js";
 import { Http } from "./http.js";
 import type { DeleteOptions, FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
@@ -79,8 +79,8 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
     const query = { namespace: this.#namespace, room, after, before, last, limit };
     const { events, more, complete, offset } = await this.#batches.http.call<WirePage>({ route: "history", query });
     return {
-      events: events.filter((entry) => !deletedId(entry)).map((entry) => decode(entry, rooms) as RoomEvent<Events, Data>),
-      deletions: events.flatMap((entry) => toDeletion(entry, rooms) ?? []),
+      events: events.filter((entry) => !deletedIds(entry)).map((entry) => decode(entry, rooms) as RoomEvent<Events, Data>),
+      deletions: events.flatMap((entry) => toDeletions(entry, rooms) ?? []),
       more,
       complete,
       next: offset,
@@ -90,7 +90,7 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   /** Returns the event with this ID, or `null` if it is deleted or no longer retained. */
   async event(id: string): Promise<RoomEvent<Events, Data> | null> {
     const entry = await this.#batches.http.call<WireEvent>({ route: "event", query: { namespace: this.#namespace, offset: id } }).catch(ifMissing(null));
-    return entry && !deletedId(entry) ? (decode(entry, entry.rooms) as RoomEvent<Events, Data>) : null;
+    return entry && !deletedIds(entry) ? (decode(entry, entry.rooms) as RoomEvent<Events, Data>) : null;
   }
 
   /**

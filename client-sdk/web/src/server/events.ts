@@ -2,7 +2,7 @@
 
 import { RoomcastError } from "../errors.js";
 import type { Deletion, RoomEvent, Sender } from "../types.js";
-import { copyBinary, deletedId, type Entry, toEvent } from "../wire.js";
+import { copyBinary, deletedIds, type Entry, toEvent } from "../wire.js";
 
 export interface WireEvent extends Omit<Entry, "sender"> {
   attachments: string[];
@@ -35,9 +35,8 @@ export function encode(fields: object, data: unknown): string {
 }
 
 /** Returns nothing unless the entry is the notice of a deletion. */
-export function toDeletion(entry: WireEvent, own: readonly string[]): Deletion | undefined {
-  const id = deletedId(entry);
-  return id ? { id, rooms: entry.rooms.filter((room) => own.includes(room)) } : undefined;
+export function toDeletions(entry: WireEvent, own: readonly string[]): Deletion[] | undefined {
+  return deletedIds(entry)?.map((id) => ({ id, rooms: entry.rooms.filter((room) => own.includes(room)) }));
 }
 
 /** `own` has the rooms that were asked for. */

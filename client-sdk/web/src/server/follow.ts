@@ -4,7 +4,7 @@ import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { RoomEvent } from "../types.js";
-import { decode, toDeletion, type WireEvent } from "./events.js";
+import { decode, toDeletions, type WireEvent } from "./events.js";
 import { ATTEMPT_MS, Failure, type Http, type Query, readJson, sleep } from "./http.js";
 import type { FollowOptions } from "./types.js";
 
@@ -52,8 +52,8 @@ export async function* follow(http: Http, namespace: string, rooms: string[], op
         if (signal?.aborted) return;
         failures = 0;
         const entry = event === "event" ? (JSON.parse(data) as WireEvent) : undefined;
-        const deletion = entry && toDeletion(entry, rooms);
-        if (deletion) await onDelete?.(deletion);
+        const deletions = entry && toDeletions(entry, rooms);
+        if (deletions) for (const deletion of deletions) await onDelete?.(deletion);
         else if (entry) yield decode(entry, rooms);
         else if (event === "gap" && onGap) await onGap({ rooms: [...rooms] });
         else if (event === "gap") throw new RoomcastError("gap", "events are missing, because they are no longer retained");

@@ -17,6 +17,10 @@ use crate::socketio::rooms::join_replay::command_offset;
 /// The name of a deletion's notice. Clients cannot publish it, because its prefix is reserved.
 const DELETED: &str = "roomcast:deleted";
 
+/// A notice names at most so many former offsets. A page would have to outlast more restores and
+/// splits to know an older one.
+const FORMER_OFFSETS_MAX: usize = 16;
+
 impl Io {
     /// Removes an event of this namespace from history and from all replays. Clients that have
     /// already received the event are not notified.
@@ -41,8 +45,8 @@ impl Io {
         }
     }
 
-    /// Like [`Self::delete_event`], and also publishes a notice to the event's rooms. An event that
-    /// is deleted already gets no notice, so a retry is safe.
+    /// Like [`Self::delete_event`], and also publishes a notice to the event's rooms. An event gets
+    /// only one notice, so a retry is safe.
     ///
     /// The notice ignores the event's exclusions. A publisher who has excluded its own socket still
     /// shows the event, and the others learn only an offset.
@@ -52,14 +56,14 @@ impl Io {
             return Ok(false);
         };
         self.log_deletion(offset);
-        if event.is_deleted {
+        if event.is_announced {
             return Ok(true);
         }
         let target = Target {
             rooms: event.rooms.iter().map(ToString::to_string).collect(),
             except: Vec::new(),
         };
-        let notice = json!([DELETED, { "offset": offset.to_string() }]).to_string();
+        let notice = self.notice_of(offset);
         let publish = self.publish(target).emit_raw(notice, Vec::new());
         let deletion = publish.deleting(command_offset(offset));
         match deletion.start_checking_memory().await? {
@@ -67,6 +71,21 @@ impl Io {
             Err(OperationError::Gone) => Ok(false),
             Err(error) => Err(self.refusal(error)),
         }
+    }
+
+    /// A restore or a split changes an event's offset, and clients may know any of its offsets.
+    fn notice_of(&self, offset: Offset) -> String {
+        let former: Vec<String> = self.group().with_state(|state| {
+            let epochs = state.epochs_of(offset.index);
+            let epochs = epochs.filter(|epoch| *epoch != offset.epoch);
+            let offsets = epochs.map(|epoch| Offset { epoch, ..offset }.to_string());
+            offsets.take(FORMER_OFFSETS_MAX).collect()
+        });
+        let mut notice = json!({ "offset": offset.to_string() });
+        if !former.is_empty() {
+            notice["former_offsets"] = former.into();
+        }
+        json!([DELETED, notice]).to_string()
     }
 
     /// An operator needs these lines to repeat deletions after a restore.

@@ -21,10 +21,14 @@ use crate::socketio::socket::Socket;
 impl Socket {
     /// Replaces the socket's status with JSON text, or removes it if the text is empty. Returns
     /// `None` if a node of the cluster does not know the operation.
-    pub(crate) fn set_status(&self, status: Bytes) -> Option<Operation> {
+    pub(crate) fn set_status(&self, status: Bytes, age_ms: u64) -> Option<Operation> {
         let is_supported = self.group.features().has(Feature::UntrustedUsers);
         let socket = Some(socket_ref(&self.local));
-        let kind = Kind::SetStatus(SetStatus { socket, status });
+        let kind = Kind::SetStatus(SetStatus {
+            socket,
+            status,
+            age_ms,
+        });
         is_supported.then(|| self.operation(kind))
     }
 

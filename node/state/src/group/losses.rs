@@ -60,7 +60,7 @@ impl GroupState {
         let event = namespace
             .events
             .get(position)
-            .filter(|it| !it.is_deleted)?
+            .filter(|it| !it.is_deleted())?
             .clone();
         let lookups = namespace.sessions.subscribers().len() + self.sessions.pinning().len();
         self.work.count(event.work() + lookups / LOOKUPS_PER_UNIT);

@@ -6,7 +6,7 @@
 //! session that has left one of the event's rooms. The state no longer needs the payload, so
 //! backups omit it, and an erasure removes it from the disks.
 //!
-//! The notice of a deletion is an ordinary publish that also names the event. Replays, history and
+//! The notice of a deletion is a publish that also names the event. Replays, history and
 //! streams therefore carry it like any other event. Two operations would not be atomic.
 
 use roomcast_proto::command;
@@ -17,7 +17,7 @@ use super::GroupState;
 use crate::access::{RevocationExtent, Revoked, token_id};
 use crate::effects::{OpResult, Refusal};
 use crate::features::Feature;
-use crate::retention::EventMeta;
+use crate::retention::{EventKind, EventMeta};
 
 impl GroupState {
     /// Hides an event from all readers. The operation is stale if the namespace retains no event at
@@ -28,7 +28,8 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let is_supported = self.log.has(Feature::UntrustedUsers);
         let offset = delete.offset.filter(|_| is_supported);
-        self.delete_at(&delete.namespace, offset.ok_or(Refusal::Invalid)?)?;
+        let offset = offset.ok_or(Refusal::Invalid)?;
+        self.delete_at(&delete.namespace, offset, EventKind::Deleted)?;
         Ok(OpResult::Done)
     }
 
@@ -37,8 +38,9 @@ impl GroupState {
         (publish.deletes).filter(|_| self.log.has(Feature::Moderation))
     }
 
-    /// Returns a retained or pinned event, even if it is deleted.
-    pub(super) fn event_at(
+    /// Returns a retained or pinned event, even if it is deleted. A notice cannot be deleted,
+    /// because the clients that are away would then keep its event.
+    pub(super) fn deletable_event(
         &self,
         namespace: &str,
         offset: command::Offset,
@@ -47,6 +49,7 @@ impl GroupState {
         let namespace = self.namespaces.get(namespace);
         let event = namespace.and_then(|namespace| namespace.events.get(position));
         let event = event.filter(|_| self.has_offset(offset.epoch, offset.index));
+        let event = event.filter(|event| event.kind != EventKind::Notice);
         event.ok_or(Refusal::Stale)
     }
 
@@ -54,13 +57,14 @@ impl GroupState {
         &mut self,
         namespace: &str,
         offset: command::Offset,
+        kind: EventKind,
     ) -> Result<(), Refusal> {
-        let event = self.event_at(namespace, offset)?;
+        let event = self.deletable_event(namespace, offset)?;
         let (position, work) = (event.position, event.work());
         self.work.count(work);
         let now_us = self.log.time_us();
         self.change_namespace(namespace, |namespace| {
-            namespace.transitions().delete(position, now_us)
+            namespace.transitions().delete(position, kind, now_us)
         });
         Ok(())
     }

@@ -13,7 +13,7 @@ use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
 use crate::namespaces::{KeyName, KeyRecord, KeyScope, NamespaceState, body_digest};
-use crate::retention::{EventMeta, Targets};
+use crate::retention::{EventKind, EventMeta, Targets};
 use crate::work::Allowance;
 
 /// The bytes that retention charges per event in addition to payload and names: its metadata in the
@@ -78,7 +78,7 @@ impl GroupState {
         let pins = known.map_or(0, |namespace| self.pins_for(&publish, namespace));
         self.admit_publish(&publish, &scope, pins)?;
         if let Some(offset) = deletion {
-            self.delete_at(&publish.namespace, offset)?;
+            self.delete_at(&publish.namespace, offset, EventKind::Announced)?;
         }
         self.add_event(ctx, publish, (scope, pins), effects)
     }
@@ -93,7 +93,7 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let known = self.namespaces.get(&publish.namespace);
         let deposit = known.map_or(0, |namespace| self.deposit_for(&publish, namespace, &scope));
-        let pace = self.count_pace();
+        let (pace, is_notice) = (self.count_pace(), self.deletion_of(&publish).is_some());
 
         let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
         let has_shares = self.log.has(Feature::UntrustedUsers);
@@ -138,7 +138,10 @@ impl GroupState {
                 true => Targets::busiest_first(&rooms, &namespace.rooms),
                 false => rooms.as_slice().into(),
             };
-            let event = EventMeta::new(position, at_us, bytes, rooms, owner, deposit);
+            let mut event = EventMeta::new(position, at_us, bytes, rooms, owner, deposit);
+            if is_notice {
+                event.kind = EventKind::Notice;
+            }
             namespace.reserved_pins.add(pins, pace);
             let mut transitions = namespace.transitions();
             transitions.record(event, &mut turn);
@@ -206,7 +209,7 @@ impl GroupState {
         }
     }
 
-    /// Checks the notice of a deletion. Returns the event's position if it is deleted already.
+    /// Checks the notice of a deletion. Returns the event's position if it has had a notice.
     fn check_notice(
         &self,
         publish: &command::Publish,
@@ -216,8 +219,8 @@ impl GroupState {
         if publish.key.is_some() || publish.request.is_some() {
             return Err(Refusal::Invalid);
         }
-        let event = self.event_at(&publish.namespace, offset)?;
-        Ok(event.is_deleted.then_some(event.position))
+        let event = self.deletable_event(&publish.namespace, offset)?;
+        Ok((event.kind == EventKind::Announced).then_some(event.position))
     }
 
     /// Builds the event of a publish, and captures its recipients if they are to acknowledge it.

@@ -237,7 +237,7 @@ impl GroupState {
     pub(super) fn needs_new_session(&self, session: &Session, start: Position) -> bool {
         let is_pending = |position: Position| {
             let event = self.namespaces[&session.namespace].events.get(position);
-            position > start && event.is_some_and(|it| !it.is_deleted && session.is_recipient(it))
+            position > start && event.is_some_and(|it| !it.is_deleted() && session.is_recipient(it))
         };
         let failures = session.delivery_failures();
         session.subscription.is_none()

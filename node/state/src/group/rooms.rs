@@ -339,9 +339,10 @@ impl GroupState {
         let before = session.status.as_deref().map_or(0, <[u8]>::len);
         let added = set.status.len().saturating_sub(before);
         self.admit_to_session(session, footprint::text(added))?;
+        let at_ms = ctx.wall_ms.saturating_sub(set.age_ms);
         let status = (!set.status.is_empty()).then(|| Status {
             json: Arc::from(&*set.status),
-            at_ms: ctx.wall_ms * u64::from(self.log.has(Feature::StatusTimes)),
+            at_ms: at_ms * u64::from(self.log.has(Feature::StatusTimes)),
         });
         if session.status != status {
             let id = session.id;

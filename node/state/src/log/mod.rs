@@ -136,6 +136,13 @@ impl LogHead {
         self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
     }
 
+    /// Iterates over the epochs in whose offsets an entry can appear, newest first.
+    pub(crate) fn epochs_of(&self, index: u64) -> impl Iterator<Item = u64> {
+        let ancestors = self.lineage.ancestors.iter().rev();
+        let sharing = ancestors.filter(move |ancestor| index <= ancestor.shared_through);
+        (self.epoch().into_iter()).chain(sharing.map(|ancestor| ancestor.epoch))
+    }
+
     /// Returns the last entry of an earlier epoch, if a loss of writes has followed that epoch.
     pub(crate) fn end_before_loss(&self, epoch: u64) -> Option<Position> {
         let ancestor = self.lineage.ancestors.iter().find(|it| it.epoch == epoch)?;

@@ -8,13 +8,14 @@
 //! A rule never shortens retention. One session is usually in several rooms. If a dashboard room
 //! kept only its last value, every client that missed two values would lose its whole session.
 //!
-//! - A rule with a count covers an event while its room has fewer readable events after it. A
+//! - A rule with a count covers an event while its room has fewer counted events after it. A
 //!   displaced event stays for a quarter of `retention_min`, so that a join that has just chosen it
 //!   can replay it.
 //! - A publish reviews the events that it displaces. A change of the rules reviews all extended
 //!   events, in slices.
-//! - A rule without a time limit does not cover a deleted event, because its room could then never
-//!   be freed. This is the only case in which a deletion drops an event.
+//! - The notice of a deletion displaces no event. Otherwise it would replace a room's last value.
+//! - A rule without a time limit covers neither a deleted event nor a notice, because their room
+//!   could then never be freed. This is the only case in which a deletion drops an event.
 
 use std::sync::Arc;
 
@@ -307,7 +308,7 @@ impl Transitions<'_> {
         if deadline_us > now_us {
             self.events
                 .hidden
-                .set(event, is_hidden && !event.is_deleted);
+                .set(event, is_hidden && !event.is_deleted());
             // Only the event of a rule has set memory aside for its account.
             let charged = self.events.queue.charged_count();
             let begins_charge =
@@ -331,7 +332,7 @@ impl Transitions<'_> {
 /// Returns the log time until which a rule covers an event that is not displaced.
 pub(super) fn time_limit_us(event: &EventMeta, rule: &RoomRetention) -> u64 {
     match rule.retention_ms {
-        0 if event.is_deleted => 0,
+        0 if !event.is_counted() => 0,
         0 => NEVER,
         ms => event.at_us + ms * 1000,
     }

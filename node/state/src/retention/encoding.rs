@@ -2,12 +2,12 @@
 //!
 //! Up to format 8, the pinned events come first. From format 9 on, each event has flags and the
 //! number of its owner. An owner's name follows the first use of its number. Format 12 adds its
-//! deposit.
+//! deposit. From feature level 10, the flag of a deletion has further values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::event::EventMeta;
+use super::event::{EventKind, EventMeta};
 use super::extended::Extended;
 use super::hidden::Hidden;
 use super::pins::PinnedEvent;
@@ -16,6 +16,14 @@ use crate::eviction::Publisher;
 use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
 use crate::rooms::RoomNumbers;
+
+/// The kinds by their numbers. The first two have the encoding of the released formats' flag.
+const KINDS: [EventKind; 4] = [
+    EventKind::Ordinary,
+    EventKind::Deleted,
+    EventKind::Announced,
+    EventKind::Notice,
+];
 
 impl RetainedEvents {
     /// Writes the events, and how many of them are charged.
@@ -36,7 +44,8 @@ impl RetainedEvents {
                 .for_each(|room| out.count(rooms[&**room]));
             if out.format.has(Feature::UntrustedUsers) {
                 out.flag(self.pinned.get(&event.position).is_some());
-                out.flag(event.is_deleted);
+                let number = KINDS.iter().position(|kind| *kind == event.kind);
+                out.count(number.expect("every kind has a number"));
                 let next = owners.len();
                 let number = *owners.entry(&event.owner).or_insert(next);
                 out.count(number);
@@ -97,14 +106,14 @@ impl Transitions<'_> {
         let mut rooms = self.rooms.read(from)?;
         let has_flags = from.format.has(Feature::UntrustedUsers);
         let pinned = if has_flags { 0 } else { from.count()? };
-        let (mut owners, mut deleted) = (Vec::new(), Vec::new());
+        let (mut owners, mut marked) = (Vec::new(), Vec::new());
         for number in 0..from.count()? {
             let (position, at_us, bytes) = (from.position()?, from.past_time()?, from.int32()?);
             let targets = rooms.read_targets(from, position)?.as_slice().into();
             let mut event = EventMeta::new(position, at_us, bytes, targets, None, 0);
-            let (mut is_pinned, mut is_deleted) = (number < pinned, false);
+            let (mut is_pinned, mut kind) = (number < pinned, EventKind::Ordinary);
             if has_flags {
-                (is_pinned, is_deleted) = (from.flag()?, from.flag()?);
+                (is_pinned, kind) = (from.flag()?, read_kind(from)?);
                 event.owner = read_owner(from, &mut owners)?;
             }
             if from.format.has(Feature::MemoryLimits) {
@@ -119,12 +128,12 @@ impl Transitions<'_> {
                 return Err(SnapshotError::Invalid("event position"));
             }
             self.restore(event, is_pinned);
-            deleted.extend(is_deleted.then_some(position));
+            marked.extend((kind != EventKind::Ordinary).then_some((position, kind)));
         }
         let names = self.rooms.restore_tracks(rooms);
-        deleted
-            .into_iter()
-            .for_each(|position| self.mark_deleted(position));
+        for (position, kind) in marked {
+            self.mark(position, kind);
+        }
         self.events
             .queue
             .restore_charged(if has_flags { from.count()? } else { 0 });
@@ -144,6 +153,14 @@ impl Transitions<'_> {
             self.events.queue.push_back(event);
         }
     }
+}
+
+fn read_kind(from: &mut ValueReader<'_>) -> Decoded<EventKind> {
+    let max = match from.format.has(Feature::Moderation) {
+        true => KINDS.len() as u64 - 1,
+        false => 1,
+    };
+    Ok(KINDS[from.int_up_to(max, "kind of event")? as usize])
 }
 
 fn read_owner(

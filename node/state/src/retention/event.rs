@@ -8,6 +8,18 @@ use super::targets::Targets;
 use crate::collections::Keyed;
 use crate::eviction::{Item, Publisher};
 
+/// An event's part in a deletion. Every kind is retained, pinned and dropped in the same way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EventKind {
+    Ordinary,
+    /// It announces a deletion. Readers see it, but it does not count toward a rule's `last`.
+    Notice,
+    /// No reader sees it.
+    Deleted,
+    /// It is deleted, and has had its notice.
+    Announced,
+}
+
 /// The metadata of a replayable event. The payload stays in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EventMeta {
@@ -22,8 +34,7 @@ pub(crate) struct EventMeta {
     pub(crate) rooms: Targets,
     /// The publisher. Events from before the group had shares count as the server's.
     pub(crate) owner: Publisher,
-    /// A deleted event is retained, pinned and dropped like any other, but no reader sees it.
-    pub(crate) is_deleted: bool,
+    pub(crate) kind: EventKind,
     /// The memory that was set aside for extending or pinning the event; see `footprint::deposit`.
     pub(crate) deposit: u16,
     /// Whether a room rule protects the event from eviction.
@@ -73,11 +84,20 @@ impl EventMeta {
             bytes,
             rooms,
             owner,
-            is_deleted: false,
+            kind: EventKind::Ordinary,
             deposit,
             is_protected: false,
             review_us: 0,
         }
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        matches!(self.kind, EventKind::Deleted | EventKind::Announced)
+    }
+
+    /// Whether the event counts toward a rule's `last`.
+    pub(super) fn is_counted(&self) -> bool {
+        self.kind == EventKind::Ordinary
     }
 
     /// Returns the cost of dropping the event; see [`crate::work`]. Part of the format.

@@ -23,7 +23,7 @@ mod targets;
 
 use roomcast_types::ids::{Position, SocketId};
 
-pub(crate) use self::event::EventMeta;
+pub(crate) use self::event::{EventKind, EventMeta};
 use self::extended::Extended;
 use self::hidden::Hidden;
 use self::pins::PinnedEvent;
@@ -175,7 +175,7 @@ impl RetainedEvents {
 
     /// Iterates over the events whose payloads the log must keep, in log order.
     pub(crate) fn readable(&self) -> impl Iterator<Item = &EventMeta> {
-        self.all().filter(|event| !event.is_deleted)
+        self.all().filter(|event| !event.is_deleted())
     }
 
     /// Counts [`Self::readable`].
@@ -201,7 +201,7 @@ impl RetainedEvents {
 
     /// Iterates over the readable events in retention after a position.
     pub(crate) fn readable_after(&self, after: Position) -> impl Iterator<Item = &EventMeta> {
-        self.queue.after(after).filter(|event| !event.is_deleted)
+        self.queue.after(after).filter(|event| !event.is_deleted())
     }
 
     /// Iterates over the readable events from `first` to `last`, the pinned ones first.
@@ -216,7 +216,7 @@ impl RetainedEvents {
         pinned
             .take_while(is_within)
             .chain(retained)
-            .filter(|event| !event.is_deleted)
+            .filter(|event| !event.is_deleted())
     }
 
     /// Returns the position after which a reader that was not in a room finds all of its events.
@@ -303,13 +303,17 @@ impl Transitions<'_> {
         self.usage
             .add_event(event.owner.as_ref(), &event.rooms, event.deposit);
         let (rooms, now_us) = (event.rooms.clone(), event.at_us);
+        let (position, is_counted) = (event.position, event.is_counted());
         self.events.queue.push_back(event);
-        self.review_displaced(&rooms, now_us, allowance);
+        match is_counted {
+            true => self.review_displaced(&rooms, now_us, allowance),
+            false => self.rooms.mark_notice(&rooms, position),
+        }
     }
 
     /// Deletes an event on request. No rule retains a deleted event without a time limit.
-    pub(crate) fn delete(&mut self, position: Position, now_us: u64) {
-        self.mark_deleted(position);
+    pub(crate) fn delete(&mut self, position: Position, kind: EventKind, now_us: u64) {
+        self.mark(position, kind);
         self.recheck(position);
         if let Some(event) = self.events.get(position).cloned() {
             self.recheck_predecessors(&event);
@@ -350,7 +354,8 @@ impl Transitions<'_> {
         }
     }
 
-    fn mark_deleted(&mut self, position: Position) {
+    /// Changes an event's kind. An announced deletion stays announced.
+    fn mark(&mut self, position: Position, kind: EventKind) {
         let events = &mut *self.events;
         let pinned = events
             .pinned
@@ -359,17 +364,23 @@ impl Transitions<'_> {
         let Some(event) = pinned.or_else(|| events.queue.get_mut(position)) else {
             return;
         };
-        events.deleted_count += usize::from(!event.is_deleted);
-        event.is_deleted = true;
+        if kind == EventKind::Notice {
+            event.kind = kind;
+            return self.rooms.mark_notice(&event.rooms, position);
+        }
+        events.deleted_count += usize::from(!event.is_deleted());
+        if event.kind != EventKind::Announced {
+            event.kind = kind;
+        }
         events.hidden.set(event, false);
         self.rooms.mark_deleted(&event.rooms, position);
     }
 
     /// Drops an event that is neither in retention nor pinned any more.
     pub(crate) fn drop_event(&mut self, event: &EventMeta) {
-        self.events.deleted_count -= usize::from(event.is_deleted);
+        self.events.deleted_count -= usize::from(event.is_deleted());
         self.rooms.drop_event(&event.rooms, event.position);
-        if !event.is_deleted {
+        if event.is_counted() {
             self.recheck_predecessors(event);
         }
         self.usage

@@ -30,7 +30,7 @@ impl RetainedEvents {
             (count, bytes) = (count - 1, bytes - u64::from(event.bytes));
             is_over
         });
-        evicted.filter(|event| !event.is_deleted).count() as u64
+        evicted.filter(|event| !event.is_deleted()).count() as u64
     }
 
     /// Adds the events whose state would change under a policy and its `former` policies.
@@ -42,7 +42,7 @@ impl RetainedEvents {
         now_us: u64,
         removals: &mut Removals,
     ) {
-        for event in self.queue.iter().filter(|event| !event.is_deleted) {
+        for event in self.queue.iter().filter(|event| !event.is_deleted()) {
             let is_kept = |by| self.kept_until_us(rooms, by, event, acknowledged, now_us) > now_us;
             match (self.hidden.contains(event), is_kept(policy)) {
                 (true, true) => removals.restored += 1,

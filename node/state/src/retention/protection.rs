@@ -75,7 +75,7 @@ impl RetainedEvents {
             return self.deadline_us(rooms, &self.policy, event);
         }
         // Beside current rules, former ones protect only events that `evict` can take instead.
-        let is_replaceable = event.review_us > 0 && !event.is_deleted;
+        let is_replaceable = event.review_us > 0 && !event.is_deleted();
         let count = match is_replaceable || self.policy.rules.all().is_empty() {
             true => usize::MAX,
             false => 1,

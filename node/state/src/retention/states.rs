@@ -7,7 +7,7 @@
 use roomcast_types::ids::Position;
 
 use super::RetainedEvents;
-use super::event::EventMeta;
+use super::event::{EventKind, EventMeta};
 use crate::invariant::{Checked, ensure};
 use crate::rooms::{RoomTable, Track};
 
@@ -146,12 +146,12 @@ impl RetainedEvents {
             return EventStatus {
                 state,
                 rank: Some(rank),
-                is_deleted: event.is_deleted,
+                is_deleted: event.is_deleted(),
             };
         }
         let (state, is_deleted) = match self.pinned.get(&position) {
-            Some(pinned) if pinned.pin_count > 0 => (EventState::Pinned, pinned.event.is_deleted),
-            Some(pinned) => (EventState::Released, pinned.event.is_deleted),
+            Some(pinned) if pinned.pin_count > 0 => (EventState::Pinned, pinned.event.is_deleted()),
+            Some(pinned) => (EventState::Released, pinned.event.is_deleted()),
             None => (EventState::Dropped, false),
         };
         EventStatus {
@@ -179,7 +179,7 @@ impl RetainedEvents {
             let status = self.status(event.position);
             self.check_event(event, status, rooms)?;
             hidden += usize::from(status.state == EventState::Hidden);
-            deleted += usize::from(event.is_deleted);
+            deleted += usize::from(event.is_deleted());
             pinned_bytes += status.rank.map_or(u64::from(event.bytes), |_| 0);
             listed += event.rooms.len().max(1);
         }
@@ -213,19 +213,21 @@ impl RetainedEvents {
         let is_possible = match status.state {
             EventState::Recent => event.review_us == 0,
             EventState::Extended => true,
-            EventState::Hidden => !event.is_deleted,
+            EventState::Hidden => !event.is_deleted(),
             EventState::Pinned | EventState::Released => {
                 has_left && !event.is_protected && event.review_us == 0
             }
             EventState::Leaving | EventState::Dropped => false,
         };
         ensure!(is_possible, "{event:?} cannot be {status:?}");
-        let lists = |track: &Track| track.lists(position, event.is_deleted);
+        let lists = |track: &Track| track.lists(position, event.is_deleted());
         let is_listed = match &*event.rooms {
             [] => lists(rooms.broadcasts()),
-            names => names
-                .iter()
-                .all(|name| rooms.get(name).is_some_and(|room| lists(&room.track))),
+            names => names.iter().all(|name| {
+                let track = rooms.get(name).map(|room| &room.track);
+                let is_notice = event.kind == EventKind::Notice;
+                track.is_some_and(|track| lists(track) && track.is_notice(position) == is_notice)
+            }),
         };
         ensure!(
             is_listed,

@@ -160,7 +160,7 @@ impl RoomTable {
     pub(crate) fn displacer(&self, position: Position, room: &str, last: u32) -> Option<Position> {
         let between = last.checked_sub(1)? as usize;
         let track = &self.by_name.get(room)?.track;
-        track.get(track.index_after(position) + between)
+        track.counted(track.counted_through(position) + between)
     }
 
     /// Adds a member.
@@ -207,6 +207,15 @@ impl RoomTable {
         for name in rooms {
             if let Some(room) = self.by_name.value_mut(name) {
                 room.track.mark_deleted(position);
+            }
+        }
+    }
+
+    /// Makes the rules of an event's rooms skip it when they count.
+    pub(crate) fn mark_notice(&mut self, rooms: &[Arc<str>], position: Position) {
+        for name in rooms {
+            if let Some(room) = self.by_name.value_mut(name) {
+                room.track.mark_notice(position);
             }
         }
     }

@@ -13,6 +13,9 @@ pub(crate) struct Track {
     readable: Positions,
     /// The events that were deleted and have not been dropped yet.
     deleted: Positions,
+    /// The readable events that announce a deletion. Never empty, and boxed because few rooms have
+    /// any. The other readable events are *counted* toward a rule's `last`.
+    notices: Option<Box<Positions>>,
     /// The last event that is no longer replayable; zero if there is none. Earlier events may still
     /// be retained or pinned.
     pub(crate) last_dropped: Position,
@@ -68,10 +71,18 @@ impl Track {
         self.deleted.insert(position);
     }
 
+    pub(super) fn mark_notice(&mut self, position: Position) {
+        self.notices.get_or_insert_default().insert(position);
+    }
+
     /// Drops the event at `position`.
     pub(super) fn drop_event(&mut self, position: Position) {
         self.readable.remove(position);
         self.deleted.remove(position);
+        self.notices.take_if(|notices| {
+            notices.remove(position);
+            notices.is_empty()
+        });
         self.last_dropped = self.last_dropped.max(position);
     }
 
@@ -100,19 +111,44 @@ impl Track {
         self.readable.get(index)
     }
 
-    /// Returns the events that have exactly `count` readable events after them. It omits the
-    /// deleted events from `deleted_before` on.
+    /// Counts the counted events up to a position.
+    pub(super) fn counted_through(&self, last: Position) -> usize {
+        let notices = self.notices.as_ref();
+        self.index_after(last) - notices.map_or(0, |notices| notices.count_through(last))
+    }
+
+    /// Returns a counted event by its index among the counted ones.
+    pub(super) fn counted(&self, index: usize) -> Option<Position> {
+        let skipped_max = self.notices.as_ref().map_or(0, |notices| notices.len());
+        let (mut low, mut high) = (index, index + skipped_max);
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.get(middle) {
+                Some(position) if self.counted_through(position) <= index => low = middle + 1,
+                _ => high = middle,
+            }
+        }
+        self.get(low)
+    }
+
+    /// Returns the events that have exactly `count` counted events after them. It omits the
+    /// deleted events and the notices from `deleted_before` on.
     pub(crate) fn displaced(
         &self,
         count: usize,
         deleted_before: Position,
     ) -> impl Iterator<Item = Position> {
-        let index = self.len().checked_sub(count);
-        let readable = index.and_then(|index| self.get(index.checked_sub(1)?));
-        let next = index.map_or(Position::ZERO, |it| self.get(it).unwrap_or(Position::MAX));
-        let deleted = self.deleted.after(readable.unwrap_or_default());
-        let deleted = deleted.take_while(move |position| *position < next.min(deleted_before));
-        readable.into_iter().chain(deleted)
+        let notices = self.notices.as_deref();
+        let index = (self.len() - notices.map_or(0, Positions::len)).checked_sub(count);
+        let counted = index.and_then(|index| self.counted(index.checked_sub(1)?));
+        let next = index.map(|index| self.counted(index).unwrap_or(Position::MAX));
+        let end = next.unwrap_or_default().min(deleted_before);
+        let lists = std::iter::once(&self.deleted).chain(notices);
+        let others = lists.flat_map(move |list| {
+            let later = list.after(counted.unwrap_or_default());
+            later.take_while(move |position| *position < end)
+        });
+        counted.into_iter().chain(others)
     }
 
     fn newest(&self) -> Option<Position> {
@@ -131,6 +167,10 @@ impl Track {
                 .saturating_sub(list.count_through(after))
         };
         count(&self.readable) + count(&self.deleted)
+    }
+
+    pub(crate) fn is_notice(&self, position: Position) -> bool {
+        (self.notices.as_ref()).is_some_and(|notices| notices.contains(position))
     }
 
     /// Whether an event is in the list that matches its deletion.

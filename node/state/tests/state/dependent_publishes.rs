@@ -2,7 +2,7 @@
 
 use roomcast_state::{Feature, Fence, OpResult, Refusal};
 
-use crate::group::Group;
+use crate::group::{Group, reload};
 
 const OUT_OF_ORDER: OpResult = OpResult::Refused(Refusal::OutOfOrder);
 
@@ -46,4 +46,25 @@ fn a_deletion_with_a_notice_passes_only_the_fence_of_a_closed_namespace() {
         assert_eq!(group.ops(&[&notice]), std::slice::from_ref(&expected));
         assert_eq!(group.state.is_kept("/a", event), expected != OpResult::Done);
     }
+}
+
+#[test]
+fn a_silent_deletion_can_be_announced_once_and_its_notice_cannot_be_deleted() {
+    let mut group = Group::configured(Feature::Moderation.level(), "");
+    group.ops(&["publish server / to=r x"]);
+    let first = group.state.last_event();
+    let delete = format!("delete / 7:{}.0", first.index);
+    let notice = format!("publish server / to=r deletes=7:{}.0 x", first.index);
+    assert_eq!(
+        group.ops(&[&delete, &notice]),
+        [const { OpResult::Done }; 2]
+    );
+    let delete_notice = format!("delete / 7:{}.1", group.index);
+    reload(&mut group);
+    let expected = [
+        OpResult::Done,
+        OpResult::Duplicate { first },
+        OpResult::Refused(Refusal::Stale),
+    ];
+    assert_eq!(group.ops(&[&delete, &notice, &delete_notice]), expected);
 }

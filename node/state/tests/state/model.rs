@@ -62,6 +62,9 @@ pub(crate) struct ModelEvent {
     pub(crate) bytes: u64,
     pub(crate) charge: Charge,
     pub(crate) deleted: bool,
+    /// Its deletion has had a notice.
+    pub(crate) announced: bool,
+    pub(crate) is_notice: bool,
     pub(crate) dropped: bool,
     /// It left retention by an early drop.
     pub(crate) early: bool,

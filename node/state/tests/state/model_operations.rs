@@ -99,7 +99,7 @@ impl Model {
         let id = self.owned(incarnation, &set.socket)?;
         let status = (!set.status.is_empty()).then(|| Status {
             json: set.status.to_vec().into(),
-            at_ms: 1_000_000 + at.index,
+            at_ms: 1_000_000 + at.index - set.age_ms,
         });
         self.sessions.get_mut(&id).expect("owned").status = status;
         Ok(OpResult::Done)
@@ -347,7 +347,7 @@ impl Model {
     fn delete(&mut self, delete: &command::DeleteEvent) -> Result<OpResult, Refusal> {
         let offset = delete.offset.filter(|offset| self.has_offset(offset));
         let at = offset.map(|offset| Position::new(offset.index, offset.op));
-        let mut events = self.events.iter_mut().filter(|event| !event.dropped);
+        let mut events = (self.events.iter_mut()).filter(|it| !it.dropped && !it.is_notice);
         let event = events.find(|it| Some(it.position) == at && it.namespace == delete.namespace);
         event.ok_or(Refusal::Stale)?.deleted = true;
         self.release_aged();
@@ -402,7 +402,7 @@ impl Model {
         }
     }
 
-    /// Deletes the event of a notice. Returns its position if it was deleted already.
+    /// Deletes the event of a notice. Returns its position if it has had a notice.
     fn delete_announced(
         &mut self,
         publish: &command::Publish,
@@ -411,12 +411,13 @@ impl Model {
             return Ok(None);
         };
         let at = Position::new(offset.index, offset.op);
-        let was_deleted = self.events.iter().any(|it| it.position == at && it.deleted);
         self.delete(&command::DeleteEvent {
             namespace: publish.namespace.clone(),
             offset: publish.deletes,
         })?;
-        Ok(was_deleted.then_some(at))
+        let event = self.events.iter_mut().find(|event| event.position == at);
+        let announced = &mut event.expect("it was deleted").announced;
+        Ok(std::mem::replace(announced, true).then_some(at))
     }
 
     fn publish(
@@ -478,6 +479,8 @@ impl Model {
                 charge: Charge { room, ..charge },
                 aged: false,
                 deleted: false,
+                announced: false,
+                is_notice: publish.deletes.is_some(),
                 bytes: bytes
                     + publish.sender.len() as u64
                     + 64

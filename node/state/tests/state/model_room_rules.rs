@@ -39,10 +39,11 @@ impl Model {
         let is_past_grace = |it: &&ModelEvent| it.at_us + grace_us <= self.now_us;
         event.rooms.iter().any(|room| {
             let all = self.readable(&event.namespace, room).filter(is_past_grace);
-            let newer = all.filter(|it| it.position > event.position).count();
+            let newer = all.filter(|it| it.position > event.position && !it.is_notice);
+            let newer = newer.count();
             self.rule(&event.namespace, room).is_some_and(|rule| {
                 let is_in_time = match rule.retention_ms {
-                    0 => !event.deleted,
+                    0 => !event.deleted && !event.is_notice,
                     ms => event.at_us + ms * 1000 > self.now_us,
                 };
                 is_in_time && (rule.last == 0 || newer < rule.last as usize)

@@ -1,6 +1,7 @@
 //! Tests that other rooms cannot break what a room rule promises.
 
 use roomcast_state::{FEATURE_LEVEL, HistoryFrom};
+use roomcast_types::ids::Position;
 
 use crate::group::{Group, reload};
 
@@ -80,6 +81,26 @@ fn a_value_is_protected_again_after_its_successor_is_deleted() {
     group.ops(&[&delete]);
     flood(&mut group);
     assert_eq!(retained(&group, "gauge"), 1);
+}
+
+#[test]
+fn the_notice_of_a_deletion_neither_replaces_a_last_value_nor_keeps_its_room() {
+    for (deleted, kept) in [(&[0][..], &[1][..]), (&[1], &[0]), (&[0, 1], &[])] {
+        let mut group = Group::configured(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+        publish(&mut group, 2, |_| "gauge".into());
+        let index = group.index;
+        for op in deleted {
+            group.ops(&[&format!(
+                "publish server / to=gauge deletes=7:{index}.{op} x"
+            )]);
+        }
+        reload(&mut group);
+        group.line("tick +9000000");
+        (0..30).for_each(|_| group.line("tick"));
+        let page = (group.state).room_events("/", "gauge", HistoryFrom::Oldest, 9);
+        let kept = Vec::from_iter(kept.iter().map(|op| Position::new(index, *op)));
+        assert_eq!(page.positions, kept, "{deleted:?}");
+    }
 }
 
 #[test]

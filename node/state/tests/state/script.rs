@@ -296,6 +296,7 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
         "set-status" => Kind::SetStatus(command::SetStatus {
             socket: reference(words.word()),
             status: words.word().to_owned().into(),
+            age_ms: 0,
         }),
         "set-data" => Kind::SetData(command::SetData {
             socket_id: id_bytes(words.word()),

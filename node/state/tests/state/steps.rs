@@ -193,6 +193,7 @@ impl World {
             12 if act.number % 2 == 1 => Kind::SetStatus(command::SetStatus {
                 socket,
                 status: ["", "1", "2"][act.pick % 3].into(),
+                age_ms: u64::from(act.odd),
             }),
             9..=12 => Kind::Leave(command::Leave {
                 socket,

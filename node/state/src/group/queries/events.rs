@@ -11,6 +11,7 @@ use crate::group::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
 };
 use crate::namespaces::NamespaceState;
+use crate::retention::EventKind;
 use crate::sessions::{ReplayPoint, Session};
 
 /// Whether an event is addressed to a session of its namespace, and if not, why.
@@ -61,7 +62,7 @@ impl GroupState {
             .namespaces
             .get(namespace)
             .and_then(|it| it.events.get(position));
-        event.is_some_and(|event| !event.is_deleted)
+        event.is_some_and(|event| !event.is_deleted())
     }
 
     /// Returns the events published with an idempotency key, by any publisher, oldest first.
@@ -188,10 +189,12 @@ pub struct FoundEvent {
     /// The target rooms. Empty means the whole namespace.
     pub rooms: Vec<Arc<str>>,
     pub is_deleted: bool,
+    /// Whether its deletion has had a notice.
+    pub is_announced: bool,
 }
 
 wire_struct! { FindEvent { namespace, position } }
-wire_struct! { FoundEvent { rooms, is_deleted } }
+wire_struct! { FoundEvent { rooms, is_deleted, is_announced } }
 
 impl FindEvent {
     pub(super) fn read(&self, state: &GroupState) -> Option<FoundEvent> {
@@ -199,7 +202,8 @@ impl FindEvent {
         let event = namespace.events.get(self.position)?;
         Some(FoundEvent {
             rooms: event.rooms.iter().cloned().collect(),
-            is_deleted: event.is_deleted,
+            is_deleted: event.is_deleted(),
+            is_announced: event.kind == EventKind::Announced,
         })
     }
 }

@@ -224,6 +224,11 @@ impl LocalState {
         self.state.has_offset(epoch, index)
     }
 
+    /// Iterates over the epochs in whose offsets an entry can appear, newest first.
+    pub fn epochs_of(&self, index: u64) -> impl Iterator<Item = u64> {
+        self.state.log.epochs_of(index)
+    }
+
     /// The earlier epoch that the events of an entry keep, because they came from copies of disks.
     #[must_use]
     pub fn kept_epoch(&self, index: u64) -> Option<u64> {
