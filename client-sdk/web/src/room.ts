@@ -50,7 +50,7 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
     let capacity = eventsMax;
     let isReady = false;
     let isLoading = false;
-    /** The IDs of the events that were deleted while `isLoading`. */
+    /** The IDs of the events that were deleted while `isLoading`. A deletion can follow the feed's own check of the page. */
     const deleted = new Set<string>();
 
     const show = (fields?: Partial<RoomState>, isDeferred?: boolean) => {

@@ -119,7 +119,7 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   onEvent: (event: RoomEvent<Events, Data>) => unknown;
   /** Should reload the state that the rooms' events change. Events wait for it, and it is called again if it fails. */
   onGap: (gap: Gap) => unknown;
-  /** Receives each deletion once, in order with the events. If it returns a promise, the next event waits. */
+  /** Receives a deletion once for each ID that its event has had, in order with the events. If it returns a promise, the next event waits. */
   onDelete?: (deletion: Deletion) => unknown;
   /** Receives the volatile events. */
   onSignal?: (signal: RoomEvent<Events, Data>) => unknown;

@@ -8,7 +8,7 @@ use super::targets::Targets;
 use crate::collections::Keyed;
 use crate::eviction::{Item, Publisher};
 
-/// An event's part in a deletion. Every kind is retained, pinned and dropped in the same way.
+/// An event's part in a deletion. Only room rules retain the kinds differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EventKind {
     Ordinary,
