@@ -141,15 +141,17 @@ impl Budget {
             .saturating_sub(self.own.saturating_add(self.others))
     }
 
+    /// Returns the bytes that only light owners may use.
+    fn reserve(self) -> u64 {
+        self.capacity / RESERVE_DIVISOR
+    }
+
     /// Returns the measurement to store. The group may have grown since it was taken. What the
-    /// group assumes about the others for that time must not take the reserve, or a busy log would
-    /// lock out the light owners.
-    fn adjusted_measurement(self) -> u64 {
-        let unreserved = self
-            .unused()
-            .saturating_sub(self.capacity / RESERVE_DIVISOR);
+    /// group assumes about the others for that time must not take the `protected` bytes.
+    fn adjusted_measurement(self, protected: u64) -> u64 {
+        let unprotected = self.unused().saturating_sub(protected);
         self.measured
-            .max(self.own.saturating_sub(unreserved / self.rivals))
+            .max(self.own.saturating_sub(unprotected / self.rivals))
     }
 
     /// Returns by how much the group may be wrong about the others, which `current` has measured
@@ -174,19 +176,32 @@ impl MemoryUse {
         (events.free() / 8).max(self.limit.capacity / 256 / (1 + events.rivals))
     }
 
-    /// Returns the limit to store; see [`Budget::adjusted_measurement`].
-    pub(crate) fn adjusted_limit(self) -> MemoryLimit {
-        let events = self.events().adjusted_measurement();
+    /// Returns the limit to store in place of `previous`.
+    ///
+    /// A delayed measurement must not take the reserve or the overdraft, or a busy log would lock
+    /// out the light owners. It must not refill them either: if this group has used them, the
+    /// others may have done so too, and the measurement does not show that yet.
+    pub(crate) fn adjusted_limit(self, previous: Option<Self>) -> MemoryLimit {
         if !self.is_divided {
+            let all = self.undivided();
             return MemoryLimit {
-                own_bytes: events,
+                own_bytes: all.adjusted_measurement(all.reserve()),
                 own_session_bytes: 0,
                 other_session_bytes: 0,
                 groups: 0,
                 ..self.limit
             };
         }
-        let sessions = self.sessions().adjusted_measurement();
+        let adjusted = |budget: fn(Self) -> Budget, protected: u64| {
+            let left = previous.map_or(u64::MAX, |previous| budget(previous).free());
+            budget(self).adjusted_measurement(protected.min(left))
+        };
+        let overdraft = self.events_with_overdraft().capacity - self.events().capacity;
+        let events = adjusted(
+            Self::events_with_overdraft,
+            self.events().reserve() + overdraft,
+        );
+        let sessions = adjusted(Self::sessions, self.sessions().reserve());
         MemoryLimit {
             own_bytes: events.saturating_add(sessions),
             own_session_bytes: sessions,
@@ -255,8 +270,7 @@ impl MemoryUse {
             headroom.max(kept)
         };
         let is_light = held + bytes <= capacity / LIGHT_DIVISOR && headroom <= free;
-        let respects_reserve =
-            is_light || free.saturating_sub(assumed) >= capacity / RESERVE_DIVISOR + kept;
+        let respects_reserve = is_light || free.saturating_sub(assumed) >= budget.reserve() + kept;
         (is_identity_within && respects_reserve && is_within_share(held + bytes, free))
             || (holding.is_some() && self.may_overdraw(held, growth))
     }

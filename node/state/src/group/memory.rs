@@ -123,7 +123,8 @@ impl GroupState {
 
     pub(super) fn limit_memory(&mut self, limit: MemoryLimit) {
         if self.log.has(Feature::MemoryLimits) {
-            let adjusted = self.memory_use_under(limit).adjusted_limit();
+            let previous = self.memory_use();
+            let adjusted = self.memory_use_under(limit).adjusted_limit(previous);
             self.settings.set_memory_limit(Some(adjusted));
         }
     }

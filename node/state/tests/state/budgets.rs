@@ -10,6 +10,10 @@ use crate::memory::{OVERLOADED, of_socket};
 
 const CAPACITY: u64 = 3 << 20;
 
+/// What floods may take beyond their budget, because a group knows the others only from its last
+/// measurement. The most that a search found is 1/35, with one group that grew twice as fast.
+const OVERSHOOT: u64 = CAPACITY / 32;
+
 /// The settings and the operations of each flood of events. `{ns}` is the customer's namespace,
 /// and `{n}` is a new number.
 const EVENT_FLOODS: [(&str, &str); 5] = [
@@ -213,6 +217,50 @@ fn groups_that_grow_equally_share_the_overdraft_of_level_9() {
     assert!(groups.bytes().total > CAPACITY / 8 * 7);
 }
 
+/// Floods the state with events. They must leave about an eighth free, in which users log in.
+fn check_event_flood(shape: Shape, settings: &str, flood: &str, subscribers: usize) {
+    let mut groups = Groups::new(shape, FEATURE_LEVEL, settings);
+    for number in 0..subscribers {
+        groups.settle();
+        let subscribe = "connect s1 {ns} name=n{n} rooms=all";
+        let results = groups.apply(number % shape.customers.min(3), subscribe);
+        assert_eq!(results, [OpResult::Done]);
+    }
+    groups.flood(flood, CAPACITY / 8 * 7 + OVERSHOOT);
+    assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
+    groups.check_logins();
+    groups.age();
+    groups.check_logins();
+}
+
+/// Floods the state with sessions. They must leave memory for events, which then flood it too.
+fn check_session_flood(shape: Shape, flood: &str) {
+    let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
+    groups.flood(flood, CAPACITY + OVERSHOOT);
+    assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
+    for customer in [0, 9_999].repeat(50) {
+        groups.settle();
+        let results = groups.apply(customer, "publish server {ns} to=user:{n}");
+        assert_eq!(results, [OpResult::Done], "{:?}", groups.bytes());
+    }
+    groups.flood(EVENT_FLOODS[0].1, CAPACITY + OVERSHOOT);
+}
+
+#[test]
+fn a_delayed_measurement_refills_neither_the_reserve_nor_the_overdraft() {
+    // The events of 300 customers use the reserve, and those of 600 also use the overdraft.
+    for customers in [300, 600] {
+        let shape = Shape {
+            groups: 12,
+            customers,
+            burst: 74,
+            is_delayed: true,
+        };
+        let (settings, flood) = EVENT_FLOODS[3];
+        check_event_flood(shape, settings, flood, 300);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: 16,
@@ -226,18 +274,7 @@ proptest! {
         (settings, flood) in prop::sample::select(&EVENT_FLOODS[..]),
         subscribers in prop::sample::select(&[0, 30, 300][..]),
     ) {
-        let mut groups = Groups::new(shape, FEATURE_LEVEL, settings);
-        for number in 0..subscribers {
-            groups.settle();
-            let subscribe = "connect s1 {ns} name=n{n} rooms=all";
-            let results = groups.apply(number % shape.customers.min(3), subscribe);
-            prop_assert_eq!(results, [OpResult::Done]);
-        }
-        groups.flood(flood, CAPACITY);
-        prop_assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
-        groups.check_logins();
-        groups.age();
-        groups.check_logins();
+        check_event_flood(shape, settings, flood, subscribers);
     }
 
     #[test]
@@ -245,18 +282,7 @@ proptest! {
         shape in shape(),
         flood in prop::sample::select(&SESSION_FLOODS[..]),
     ) {
-        // After a delayed measurement, each group lets its light owners use the reserve. A budget
-        // can thus be exceeded by a sixteenth, which shows only when both budgets are full.
-        let excess = u64::from(shape.is_delayed) * CAPACITY / 16 + CAPACITY / 64;
-        let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
-        groups.flood(flood, CAPACITY + excess);
-        prop_assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
-        for customer in [0, 9_999].repeat(50) {
-            groups.settle();
-            let results = groups.apply(customer, "publish server {ns} to=user:{n}");
-            prop_assert_eq!(results, [OpResult::Done], "{:?}", groups.bytes());
-        }
-        groups.flood(EVENT_FLOODS[0].1, CAPACITY + excess);
+        check_session_flood(shape, flood);
     }
 }
 
