@@ -2,8 +2,12 @@
 //! and in order. With Roomcast, the receiver also restarts from its store and loses its session.
 //! In half of those rounds, one room has a token, so the order holds only within each room.
 //!
+//! The cuts sometimes hit one event five times, and the node then reports it as undeliverable. Each
+//! such gap excuses one missing event, and these gaps must be rare.
+//!
 //! The seed chooses the faults, but not the timing. `SEED=7 SEEDS=100` searches further.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,6 +28,8 @@ use super::support::*;
 const EVENTS: usize = 80;
 /// Rounds mostly wait, so several run at a time.
 const CONCURRENT_ROUNDS: usize = 6;
+/// A search allows this many gaps of undeliverable events per round. The average is about 0.08.
+const DELIVERY_GAPS_MAX: usize = 2;
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -32,6 +38,8 @@ struct Counts {
     repeated_publishes: usize,
     restarts: usize,
     gaps: usize,
+    /// Gaps in place of an undeliverable event, and sessions that were lost because of one.
+    delivery_gaps: usize,
     replayed_by_join: usize,
 }
 
@@ -110,10 +118,17 @@ impl Round {
     ) {
         let seed = self.seed;
         let mut rng = StdRng::seed_from_u64(seed);
-        // The next number of each room.
-        let (mut next, mut ended_sessions) = ([0, 1], 0);
-        while next[0].min(next[1]) < EVENTS {
+        let mut due = BTreeSet::from_iter(0..EVENTS);
+        let (mut excused, mut ended_sessions) = (0, 0);
+        while due.len() > excused {
             let message = match soon(events.recv()).await.unwrap() {
+                Err(SubscriptionError::Gap(gap))
+                    if matches!(gap.reason.as_str(), "undeliverable" | "dropped") =>
+                {
+                    excused += usize::from(gap.reason == "undeliverable");
+                    counts.lock().delivery_gaps += 1;
+                    continue;
+                }
                 Err(SubscriptionError::Gap(_)) if ended_sessions > 0 => {
                     ended_sessions -= 1;
                     counts.lock().gaps += 1;
@@ -122,18 +137,20 @@ impl Round {
                 item => item.unwrap_or_else(|error| panic!("SEED={seed}: {error}")),
             };
             let (number, binary): (usize, Option<Attachment>) = message.decode().unwrap();
-            let expected = match self.has_token_room() {
-                true => next[number % 2],
-                false => next[0].min(next[1]),
-            };
-            assert_eq!(number, expected, "SEED={seed}: {message:?} {events:?}");
+            let is_ordered = |earlier: &usize| !self.has_token_room() || earlier % 2 == number % 2;
+            let missing = Vec::from_iter(due.range(..number).copied().filter(is_ordered));
+            assert!(
+                due.remove(&number) && missing.len() <= excused,
+                "SEED={seed}: {number} is repeated, or {missing:?} missing: {message:?} {events:?}"
+            );
+            due.retain(|event| !missing.contains(event));
+            excused -= missing.len();
             let bytes = binary
                 .and_then(|binary| message.attachment(binary))
                 .cloned();
             assert_eq!(bytes, (number % 5 == 0).then(|| number.to_string().into()));
             counts.lock().replayed_by_join +=
                 usize::from(message.offset.as_ref().unwrap().split('.').count() == 5);
-            next[number % 2] += 2;
             match rng.random_range(0..25) {
                 // A slow application leaves events in the inbox.
                 0 | 1 => tokio::time::sleep(Duration::from_millis(100)).await,
@@ -172,11 +189,13 @@ async fn search(upstreams: Vec<SocketAddr>, is_roomcast: bool) -> Counts {
         };
         round.run(&counts).await;
     };
-    let seeds = stream::iter(first..first + number("SEEDS", 6));
+    let rounds = number("SEEDS", 6);
+    let seeds = stream::iter(first..first + rounds);
     seeds.for_each_concurrent(CONCURRENT_ROUNDS, &run).await;
     let counts = counts.into_inner();
     println!("{counts:?}");
     assert!(counts.cuts > 0 && counts.repeated_publishes > 0);
+    assert!(counts.delivery_gaps <= DELIVERY_GAPS_MAX * rounds as usize);
     counts
 }
 
