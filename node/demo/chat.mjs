@@ -41,6 +41,18 @@ function instrument() {
   };
 }
 
+// Runs in the page. It shows a room with a tall hint, which it then removes and restores at once.
+async function flickerHint(lines) {
+  const { showRoom } = await import("/demo/chat/view.js");
+  const frame = () => new Promise((resolve) => window.requestAnimationFrame(resolve));
+  const room = { name: "lobby", messages: lines.map((text) => ({ text, at: 0 })), typing: new Map() };
+  const hint = "A long hint. ".repeat(30);
+  for (const problems of [[hint], ["", hint]]) {
+    for (const problem of problems) showRoom({ ...room, problem }, {});
+    await frame().then(frame);
+  }
+}
+
 async function post(path, body, token) {
   const headers = { "content-type": "application/json", authorization: `Bearer ${token}` };
   const response = await fetch(cluster.url + path, { method: "POST", headers, body: JSON.stringify(body) });
@@ -70,6 +82,7 @@ async function signIn(name, size, moderator = false) {
 }
 
 const all = (selector) => `[...document.querySelectorAll(${JSON.stringify(selector)})]`;
+const atEnd = `${all("#scroll")}.every((list) => list.scrollHeight - list.scrollTop - list.clientHeight < 2)`;
 const texts = (page, selector) => page.run(`${all(selector)}.map((node) => node.textContent)`);
 const contains = (page, id, text) => until(`#${id} contains "${text}"`, async () => (await page.text(id)).includes(text));
 const save = async (name, page) => options.out && writeFileSync(join(options.out, `${name}.png`), await page.shoot());
@@ -248,7 +261,6 @@ const checks = {
     await eve.expect("ok", "publish", "lobby", "chat", { text: "Who am I?", nick: "Grace" });
     await shows(ada, ".who", ["unknown sender"], -1);
     await contains(ada, "problem", "policy.toml");
-    const atEnd = `${all("#scroll")}.every((list) => list.scrollHeight - list.scrollTop - list.clientHeight < 2)`;
     await until("the newest message is in view", () => ada.run(atEnd));
     await ada.run("socket.io.engine.close(); null");
     await contains(ada, "people-problem", "policy.toml");
@@ -274,6 +286,12 @@ const checks = {
     await say(ada, "We are back.");
     await shows(ada, ".what", ["We release on Friday.", "We are back."]);
     await shows(ada, ".banner", ["", "", ""]);
+  },
+
+  async "the newest message stays in view if a hint disappears and returns within one frame"({ ada }) {
+    await ada.run(`(${flickerHint})(${JSON.stringify(OLD)}).then(() => (window.hasFlickered = true)); null`);
+    await until("the hint has returned", () => ada.run("window.hasFlickered"));
+    assert.ok(await ada.run(atEnd));
   },
 };
 

@@ -68,12 +68,15 @@ function messageItem({ sender, origin, text, at }) {
 /** @type {{messages?: Message[], first?: Message, count: number}} */
 let shown = { count: 0 };
 
-// A hint or an on-screen keyboard shrinks the list. The newest visible message stays in view.
 let height = 0;
-new ResizeObserver(([{ target }]) => {
-  target.scrollTop += Math.max(0, height - target.clientHeight);
-  height = target.clientHeight;
-}).observe(byId("scroll"));
+
+/** A hint or an on-screen keyboard shrinks the list. The newest visible message stays in view. */
+function followHeight() {
+  const scroll = byId("scroll");
+  scroll.scrollTop += Math.max(0, height - scroll.clientHeight);
+  height = scroll.clientHeight;
+}
+new ResizeObserver(followHeight).observe(byId("scroll"));
 
 /** Adds new messages at both ends, and keeps the reader's position. @param {Conversation} room */
 function showMessages(room) {
@@ -82,8 +85,10 @@ function showMessages(room) {
     list.replaceChildren();
     shown = { count: 0 };
   }
+  // The observer misses a hint that disappears and returns within one frame.
+  followHeight();
   const fromEnd = scroll.scrollHeight - scroll.scrollTop;
-  const following = fromEnd - Math.max(height, scroll.clientHeight) < 40;
+  const following = fromEnd - height < 40;
   const start = shown.first ? messages.indexOf(shown.first) : 0;
   const end = room.incomplete ? "Some messages are no longer retained" : "The conversation starts here";
   byId("older").textContent = room.loading ? "Loading…" : room.hasOlder ? "Load older messages" : end;
