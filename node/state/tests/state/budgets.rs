@@ -235,15 +235,17 @@ fn check_event_flood(shape: Shape, settings: &str, flood: &str, subscribers: usi
 
 /// Floods the state with sessions. They must leave memory for events, which then flood it too.
 fn check_session_flood(shape: Shape, flood: &str) {
+    // Without a delay, only the tolerance of a measurement remains.
+    let bytes_max = CAPACITY + OVERSHOOT / if shape.is_delayed { 1 } else { 2 };
     let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
-    groups.flood(flood, CAPACITY + OVERSHOOT);
+    groups.flood(flood, bytes_max);
     assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
     for customer in [0, 9_999].repeat(50) {
         groups.settle();
         let results = groups.apply(customer, "publish server {ns} to=user:{n}");
         assert_eq!(results, [OpResult::Done], "{:?}", groups.bytes());
     }
-    groups.flood(EVENT_FLOODS[0].1, CAPACITY + OVERSHOOT);
+    groups.flood(EVENT_FLOODS[0].1, bytes_max);
 }
 
 #[test]
@@ -258,6 +260,11 @@ fn a_delayed_measurement_refills_neither_the_reserve_nor_the_overdraft() {
         };
         let (settings, flood) = EVENT_FLOODS[3];
         check_event_flood(shape, settings, flood, 300);
+        // A refilled overdraft would fit into `OVERSHOOT`. Equal groups need none of that.
+        for burst in [30, 150, 299] {
+            let mut groups = Groups::new(Shape { burst, ..shape }, FEATURE_LEVEL, settings);
+            groups.flood(flood, CAPACITY / 8 * 7);
+        }
     }
 }
 
