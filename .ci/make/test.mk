@@ -78,7 +78,7 @@ doc-tests:
 
 script-tests: $(NODE_BACKEND)/dist/ready
 	node --test .ci/test/*.test.mjs
-	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations}.test.mjs
+	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 # A release that is not in the Git history is no error here. The tests that need it report that they were skipped.

@@ -4,8 +4,9 @@ import { naming, type Call } from "./cluster/caller.js";
 import { channelOf, type Message } from "./cluster/records.js";
 import { Relay } from "./cluster/relay.js";
 import { report, RoomcastError } from "./errors.js";
+import type { Outcome } from "./lane.js";
 import type { NodesOptions } from "./nodes.js";
-import { Outbox, type Outcome } from "./outbox.js";
+import { Outbox } from "./outbox.js";
 import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
 import { eventBytes, isEncodable } from "./sending.js";
@@ -25,8 +26,8 @@ type EventsMap = Record<string, any>;
 type Arguments<Listener> = Listener extends (...args: infer All) => unknown ? All : unknown[];
 
 /**
- * Emits to clients from a process without sockets, such as a worker. Events arrive once and in order, for the clients of both
- * `useRoomcast` and `createAdapter`. Call `await emitter.close()` before the process exits.
+ * Emits to clients from a process without sockets, such as a worker. A namespace's events arrive once and in order, for the
+ * clients of both `useRoomcast` and `createAdapter`. Call `await emitter.close()` before the process exits.
  */
 export class Emitter<Events extends EventsMap = EventsMap> {
   /** False if only the clients of adapter servers are addressed. */
@@ -38,7 +39,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   constructor(private readonly options: EmitterOptions, namespace = "/") {
     this.outbox = new Outbox(options);
-    this.backlog = new Backlog(options, this.outbox.caller);
+    this.backlog = new Backlog(options, (name) => this.outbox.isStalled(name));
     if (options.channel !== false) this.relay = new Relay(this.outbox, channelOf(options), options);
     this.scope = { namespace: namespace || "/", target: { rooms: [], except: [] }, class: "LOGGED" };
   }
@@ -74,18 +75,21 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
-    const { namespace, target } = this.scope, event = encode([name, ...args]);
-    if (!this.checkNames([event.name], event.name) || !this.backlog.admit({ event: event.name })) return true;
-    const release = this.backlog.add(eventBytes(event));
-    const done = (outcome: Outcome) => {
-      release();
-      if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
-    };
-    if (this.reachesNodes) this.outbox.push({ publish: { ...this.scope, event }, done });
+    const { namespace, target } = this.scope, event = encode([name, ...args]), bytes = eventBytes(event);
+    if (!this.checkNames([event.name], event.name)) return true;
+    if (this.reachesNodes) {
+      if (!this.backlog.admit(namespace, { event: event.name })) return true;
+      const release = this.backlog.add(namespace, bytes);
+      const done = (outcome: Outcome) => {
+        release();
+        if (outcome instanceof RoomcastError) report(this.options, naming(outcome, name));
+      };
+      this.outbox.push({ publish: { ...this.scope, event }, done });
+    }
     this.relay?.send(namespace, () => {
       const flags = this.scope.class === "VOLATILE" ? { volatile: true } : {};
       return { type: MessageType.BROADCAST, data: { packet: { type: 2, data: [name, ...read(event)] }, opts: { ...target, flags } } };
-    }, name, this.reachesNodes ? undefined : release);
+    }, { name: event.name, bytes });
     return true;
   }
 
@@ -116,7 +120,10 @@ export class Emitter<Events extends EventsMap = EventsMap> {
     );
   }
 
-  /** Resolves when every operation so far is committed, or was reported as failed. */
+  /**
+   * Resolves when every operation so far is committed, or was reported as failed. That includes the operations of all other
+   * namespaces. A wait of more than five seconds is a process warning.
+   */
   async flush(): Promise<void> {
     await this.relay?.flush();
     await this.outbox.flush();
@@ -124,7 +131,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   async close(): Promise<void> {
     await this.flush();
-    this.outbox.caller.disconnect();
+    this.outbox.disconnect();
   }
 
   /** Reports an operation with a malformed name and returns false. Such a name would fail the other operations of its batch. */
@@ -136,7 +143,9 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   /** Applies an operation to the nodes' sockets and to those of adapter servers. */
   private operate(call: Call<{ offset: string }>, message: Message): void {
-    if (this.reachesNodes) this.outbox.push({ call, done: (outcome) => { if (outcome instanceof RoomcastError) report(this.options, outcome); } });
-    this.relay?.send(this.scope.namespace, () => message);
+    const { namespace } = this.scope, isRemoval = message.type !== MessageType.SOCKETS_JOIN;
+    const done = (outcome: Outcome) => { if (outcome instanceof RoomcastError) report(this.options, outcome); };
+    if (this.reachesNodes) this.outbox.push({ namespace, call, isRemoval, done });
+    this.relay?.send(namespace, () => message);
   }
 }

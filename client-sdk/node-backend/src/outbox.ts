@@ -1,100 +1,177 @@
 import { randomBytes } from "node:crypto";
 import { Caller, type Call } from "./cluster/caller.js";
 import { RoomcastError } from "./errors.js";
+import { Lane, LARGE_BYTES, sizeOf, type Job, type Operation, type Publish } from "./lane.js";
 import type { NodesOptions } from "./nodes.js";
 import type { PublishBatchResponse__Output } from "./protocol/roomcast/v1/PublishBatchResponse.js";
-import type { PublishRequest } from "./protocol/roomcast/v1/PublishRequest.js";
-import { BATCH_BYTES_MAX, eventBytes, PASSING } from "./sending.js";
+import { BATCH_BYTES_MAX, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "./sending.js";
+import { WaitReporter } from "./waits.js";
 
-/** The offset of a committed operation, or the reason why it failed permanently. */
-export type Outcome = string | RoomcastError;
-
-export interface Publish {
-  publish: PublishRequest;
-  done: (outcome: Outcome) => void;
-  /** Returns the jobs that take this job's place in the queue if its event is too large. */
-  replace?: (() => Publish[]) | undefined;
+/** Lanes that may share a batch. A batch is as slow as its slowest namespace. */
+interface Pool {
+  readonly caller: Caller;
+  /** The lanes that wait for a call, in the order of their turns. */
+  readonly ready: Set<Lane>;
+  calls: number;
 }
-interface Operation { call: Call<{ offset: string }>; done: (outcome: Outcome) => void }
 
+/** Half of what a node accepts in one request. */
 const BATCH_MAX = 500;
-/** A larger event ends its batch, so that no later event can overtake its replacement. */
-export const LARGE_BYTES = 256 * 1024;
-/** No node accepts a larger event, whatever its settings. */
-const EVENT_BYTES_MAX = 5 * 1024 * 1024;
+/** The concurrent calls of one pool. All pools together stay well below the 64 requests that a node allows a token. */
+const CALLS_MAX = 4;
+/** Overloaded nodes delay their busiest namespaces. A lane with this many jobs therefore shares no batch with quiet lanes. */
+const BUSY_JOBS = 50;
 
-/** A queue of operations that are sent in order. Idempotency keys make the retries of logged events safe. */
+/**
+ * Sends operations in order within each namespace. A namespace has at most one call in progress, and waits for its retries
+ * alone. Idempotency keys make the retries of logged events safe.
+ */
 export class Outbox {
   readonly caller: Caller;
+  /** Retries move from node to node, so they have their own connection. */
+  private readonly retrier: Caller;
+  private readonly pools: Record<"quiet" | "busy" | "rejected", Pool>;
   private readonly id = randomBytes(9).toString("base64url");
   private keys = 0;
-  private readonly jobs: (Publish | Operation)[] = [];
-  private running: Promise<void> | undefined;
+  /** Only namespaces with unfinished jobs have a lane. */
+  private readonly lanes = new Map<string, Lane>();
+  /** The lanes that join a pool at the end of this tick, when their size is known. */
+  private readonly woken = new Set<Lane>();
+  private readonly pauses = new Map<Lane, NodeJS.Timeout>();
+  private readonly reporter = new WaitReporter(() => [...this.lanes.values()]);
+  private readonly flushes: (() => void)[] = [];
 
   constructor(options: NodesOptions) {
-    this.caller = new Caller(options);
+    [this.caller, this.retrier] = [new Caller(options), new Caller(options)];
+    const pool = (caller: Caller): Pool => ({ caller, ready: new Set(), calls: 0 });
+    this.pools = { quiet: pool(this.caller), busy: pool(this.caller), rejected: pool(this.retrier) };
   }
 
-  push(job: Publish | Operation): void {
-    this.jobs.push(job);
-    this.running ??= Promise.resolve().then(() => this.run());
+  push(job: Job): void {
+    const namespace = ("call" in job ? job.namespace : job.publish.namespace) ?? "/";
+    let lane = this.lanes.get(namespace);
+    if (!lane) {
+      this.lanes.set(namespace, lane = new Lane(namespace));
+      this.wake(lane);
+      this.reporter.watch();
+    }
+    lane.push(job);
+  }
+
+  /** Whether the last attempt to reach a node or this namespace has failed. */
+  isStalled(namespace: string): boolean {
+    return this.caller.retrying || this.lanes.get(namespace)?.isRejected === true;
   }
 
   async flush(): Promise<void> {
-    while (this.running) await this.running;
+    while (this.lanes.size) await new Promise<void>((resolve) => this.flushes.push(resolve));
   }
 
-  private async run(): Promise<void> {
-    for (let job; (job = this.jobs[0]);) {
-      if ("call" in job) {
-        this.jobs.shift();
-        const response = await this.caller.call(job.call);
-        job.done(response instanceof RoomcastError ? response : response.offset);
-      } else if (size(job) > EVENT_BYTES_MAX) {
-        this.jobs.shift();
-        this.fail(job, new RoomcastError("too_large", `its ${String(size(job))} bytes exceed the nodes' event_bytes_max`));
-      } else await this.send(this.takeBatch());
-    }
-    this.running = undefined;
+  /** Closes the connections. The next job opens a new one. */
+  disconnect(): void {
+    for (const caller of [this.caller, this.retrier]) caller.disconnect();
   }
 
-  private takeBatch(): Publish[] {
-    const batch: Publish[] = [];
-    let total = 0;
-    for (const job of this.jobs) {
-      if ("call" in job) break;
-      const bytes = size(job);
-      total += bytes;
-      if (batch.length && total > BATCH_BYTES_MAX) break;
-      if (job.publish.class === "LOGGED") job.publish.key = `${this.id}-${String(++this.keys)}`;
-      if (batch.push(job) === BATCH_MAX || bytes > LARGE_BYTES) break;
+  /** Makes all current and future jobs fail. */
+  stop(): void {
+    for (const caller of [this.caller, this.retrier]) caller.stop();
+    for (const lane of this.pauses.keys()) this.wake(lane);
+  }
+
+  private wake(lane: Lane): void {
+    clearTimeout(this.pauses.get(lane));
+    this.pauses.delete(lane);
+    if (!this.woken.size) queueMicrotask(() => { this.dispatch(); });
+    this.woken.add(lane);
+  }
+
+  private dispatch(): void {
+    const { quiet, busy, rejected } = this.pools;
+    for (const lane of this.woken) {
+      this.woken.delete(lane);
+      lane.removeOversized();
+      if (!lane.length) this.lanes.delete(lane.namespace);
+      else (lane.isRejected ? rejected : lane.length >= BUSY_JOBS ? busy : quiet).ready.add(lane);
     }
-    this.jobs.splice(0, batch.length);
+    for (const pool of [quiet, busy, rejected]) {
+      for (const lane of pool.ready) {
+        if (pool.calls >= CALLS_MAX) break;
+        pool.calls++;
+        const { head } = lane, sent = head && "call" in head ? this.operate(pool, lane, head) : this.publish(pool);
+        void sent.finally(() => {
+          pool.calls--;
+          this.dispatch();
+        });
+      }
+    }
+    if (!this.lanes.size) for (const resolve of this.flushes.splice(0)) resolve();
+  }
+
+  private async operate(pool: Pool, lane: Lane, job: Operation): Promise<void> {
+    pool.ready.delete(lane);
+    lane.takeOperation();
+    const { response, rejection } = await pool.caller.request(job.call);
+    if (rejection?.isTemporary) this.retry(pool, lane, [job], rejection);
+    else {
+      job.done(rejection ? errorOf(rejection) : response.offset);
+      this.advance(lane);
+    }
+  }
+
+  private takeBatch({ ready }: Pool): Map<Lane, Publish[]> {
+    const batch = new Map<Lane, Publish[]>(), free = { jobs: BATCH_MAX, bytes: BATCH_BYTES_MAX };
+    for (const lane of ready) {
+      if (lane.head && "call" in lane.head) continue;
+      const jobs = lane.takePublishes(free, !batch.size);
+      if (!jobs.length) break;
+      for (const { publish } of jobs) if (publish.class === "LOGGED") publish.key ??= `${this.id}-${String(++this.keys)}`;
+      ready.delete(lane);
+      batch.set(lane, jobs);
+    }
     return batch;
   }
 
-  private async send(batch: Publish[]): Promise<void> {
-    const response = await this.caller.call<PublishBatchResponse__Output>(({ api, metadata }, options, done) => {
-      api.PublishBatch({ publishes: batch.map(({ publish }) => publish) }, metadata, options, done);
-    }, ({ outcomes }) => {
-      batch = batch.filter((job, index) => {
-        const { error, published } = outcomes[index] ?? {};
+  private async publish(pool: Pool): Promise<void> {
+    const batch = this.takeBatch(pool), publishes = [...batch.values()].flat().map(({ publish }) => publish);
+    const call: Call<PublishBatchResponse__Output> = ({ api, metadata }, options, done) => api.PublishBatch({ publishes }, metadata, options, done);
+    const { response, rejection } = await pool.caller.request(call);
+    let index = 0;
+    for (const [lane, jobs] of batch) {
+      if (rejection?.isTemporary) {
+        // A node admits a batch on behalf of its first namespace, so the retry time may not concern the others.
+        this.retry(pool, lane, jobs, index++ && !lane.isRejected ? { ...rejection, retryAfterMs: 0 } : rejection);
+        continue;
+      }
+      const again: Publish[] = [];
+      let temporary: Rejection | undefined;
+      for (const job of jobs) {
+        const { error = rejection, published } = response?.outcomes[index++] ?? {};
         if (!error) job.done(published?.offset ?? "");
-        else if (PASSING.has(error.code)) return true;
-        else this.fail(job, new RoomcastError(error.code, error.message));
-        return false;
-      });
-      return !batch.length;
-    }, ({ outcomes }) => Math.max(0, ...outcomes.map(({ error }) => error?.retryAfterMs ?? 0)));
-    if (response instanceof RoomcastError) for (const job of batch) job.done(response);
+        else if (response && PASSING.has(error.code)) {
+          again.push(job);
+          if (!temporary || (error.retryAfterMs ?? 0) > (temporary.retryAfterMs ?? 0)) temporary = error;
+        } else if (response && error.code === "too_large" && job.replace && sizeOf(job) > LARGE_BYTES) again.push(...job.replace());
+        else job.done(errorOf(error));
+      }
+      if (temporary) this.retry(pool, lane, again, temporary);
+      else this.advance(lane, again);
+    }
+    // The node may be cut off from its cluster. A healthy connection is not given up for one overloaded namespace.
+    const codes = response?.outcomes.flatMap(({ error }) => error?.code ?? []) ?? [];
+    if (codes.some((code) => PASSING.has(code) && (code !== "overloaded" || pool.caller === this.retrier))) pool.caller.disconnect();
   }
 
-  private fail(job: Publish, error: RoomcastError): void {
-    if (error.code === "too_large" && job.replace && size(job) > LARGE_BYTES) this.jobs.unshift(...job.replace());
-    else job.done(error);
+  private advance(lane: Lane, replacements: Publish[] = []): void {
+    lane.progressed(replacements);
+    this.wake(lane);
+  }
+
+  private retry({ caller }: Pool, lane: Lane, jobs: Job[], rejection: Rejection): void {
+    if (!lane.rejected(jobs, rejection) || caller.stopped) this.wake(lane);
+    else this.pauses.set(lane, setTimeout(() => { this.wake(lane); }, retryPause(RETRY_PAUSE_MS, rejection.retryAfterMs)));
   }
 }
 
-function size({ publish: { event, target } }: Publish): number {
-  return eventBytes(event) + Buffer.byteLength([event?.name, target?.rooms, target?.except].join());
+function errorOf({ code, message, retryAfterMs }: Rejection): RoomcastError {
+  return new RoomcastError(code, message, undefined, retryAfterMs || undefined);
 }

@@ -8,6 +8,29 @@ export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", 
 /** The namespace accepts no operations in this cell. */
 export const FENCED = new Set(["namespace_closed", "namespace_moving"]);
 
+/** The pause before a retry if the node has named no time. A leader election takes a few of them. */
+export const RETRY_PAUSE_MS = 200;
+
+/** A node's reason for not applying an operation. */
+export interface Rejection {
+  code: string;
+  message: string;
+  reason?: string | undefined;
+  retryAfterMs?: number | undefined;
+}
+
+export function describe({ code, reason, message }: Rejection): string {
+  return `${reason || code}: ${message}`;
+}
+
+/**
+ * Whether a namespace has used its share of a queue. It may hold as much as remains free of twice `max`. One namespace can
+ * therefore hold `max`, and always leaves space for the next one.
+ */
+export function exceedsShare(own: number, total: number, max: number): boolean {
+  return own >= 2 * max - total;
+}
+
 /** The pause before a retry: the node's retry time plus up to 50%, and at least `usualMs`. */
 export function retryPause(usualMs: number, retryAfterMs = 0): number {
   return Math.max(usualMs, Math.ceil(retryAfterMs * (1 + Math.random() / 2)));

@@ -37,9 +37,9 @@ for (const hasServer of [true, false]) {
     const client = hasServer && await visitor(t, await server(t, { channel }));
     for (const value of ["first", "second"]) {
       emitter.emit("news", value);
-      assert.ok(emitter.backlog.bytes > 0);
+      assert.ok(emitter.relay.backlog.bytes > 0);
       await emitter.flush();
-      assert.equal(emitter.backlog.bytes, 0);
+      assert.equal(emitter.relay.backlog.bytes, 0);
       if (client) await until(() => client.values.includes(value));
     }
   });

@@ -92,19 +92,6 @@ test("a retry time postpones the retry of all operations", (t) => {
   assert.deepEqual([...pauses], [1250]);
 });
 
-test("a batch waits for the retry time of its call or of its outcomes", async (t) => {
-  const outbox = new Outbox({ nodes: ["127.0.0.1:1"] });
-  const responses = [
-    [{ code: status.RESOURCE_EXHAUSTED, metadata: Metadata.fromHttp2Headers({ "grpc-retry-pushback-ms": "1000" }) }],
-    ...[{ code: "overloaded", retryAfterMs: 2000 }, { code: "unavailable" }, undefined].map((error) => [null, { outcomes: [{ error }] }]),
-  ];
-  t.mock.method(Math, "random", () => 0.5);
-  t.mock.method(outbox.caller.nodes, "dial", () => ({ close() {}, api: { PublishBatch: (...args) => args.at(-1)(...responses.shift()) } }));
-  const wait = t.mock.method(outbox.caller, "wait", () => undefined);
-  await new Promise((done) => outbox.push({ publish: {}, done }));
-  assert.deepEqual(wait.mock.calls.map((call) => call.arguments[0]), [1250, 2500, 200]);
-});
-
 test("an operation in a closed namespace fails without delaying later ones", async (t) => {
   const error = { code: "namespace_closed", message: "the namespace is closed" };
   const model = new Model(), later = t.mock.fn();
@@ -116,13 +103,14 @@ test("an operation in a closed namespace fails without delaying later ones", asy
   const outbox = new Outbox({ nodes: ["127.0.0.1:1"] }), outcomes = [];
   const done = (outcome) => outcomes.push(outcome.code ?? outcome);
   const failure = { code: status.FAILED_PRECONDITION, details: "", metadata: Metadata.fromHttp2Headers({ "roomcast-code": error.code }) };
-  const PublishBatch = (...args) => args.at(-1)(null, { outcomes: [{ error }, { published: { offset: "1" } }] });
+  const outcomeOf = ({ namespace }) => namespace === "/closed" ? { error } : { published: { offset: "1" } };
+  const PublishBatch = ({ publishes }, ...args) => args.at(-1)(null, { outcomes: publishes.map(outcomeOf) });
   t.mock.method(outbox.caller.nodes, "dial", () => ({ close() {}, api: { PublishBatch } }));
   t.mock.method(outbox.caller, "wait", () => assert.fail("a permanent failure is retried"));
-  outbox.push({ call: (...args) => args.at(-1)(failure), done });
+  outbox.push({ namespace: "/closed", call: (...args) => args.at(-1)(failure), done });
   for (const namespace of ["/closed", "/open"]) outbox.push({ publish: { namespace }, done });
   await outbox.flush();
-  assert.deepEqual(outcomes, [error.code, error.code, "1"]);
+  assert.deepEqual(outcomes, [error.code, "1", error.code]);
 });
 
 for (const code of ["rejected", "namespace_closed", "closed"]) {

@@ -5,11 +5,12 @@ import { reaches, sameLog } from "../follower.js";
 import { Nodes, warn, type Node, type NodesOptions } from "../nodes.js";
 import type { HistoryRequest } from "../protocol/roomcast/v1/HistoryRequest.js";
 import type { HistoryResponse__Output } from "../protocol/roomcast/v1/HistoryResponse.js";
-import { retryAfterOf, retryPause } from "../sending.js";
+import { RETRY_PAUSE_MS, retryAfterOf, retryPause, type Rejection } from "../sending.js";
 
 export type Call<Response> = (node: Node, options: CallOptions, done: requestCallback<Response>) => void;
 
-const RETRY_PAUSE_MS = 200;
+type Reply<Response> = { response: Response; rejection?: never } | { response?: never; rejection: Rejection & { isTemporary: boolean } };
+
 /** The deadline starts short to leave a hung node, and doubles after each timeout to allow for a slow network. */
 const DEADLINE_MS = 3000, DEADLINE_MS_MAX = 24_000;
 /** No keepalive detects a node that hangs before its connection is established. */
@@ -18,11 +19,11 @@ const TEMPORARY = new Set([
   status.UNAVAILABLE, status.RESOURCE_EXHAUSTED, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED, status.INTERNAL,
 ]);
 
-/** Makes API calls, and retries temporary failures on the next node. */
+/** Makes API calls, and moves to the next node if one fails. */
 export class Caller {
+  stopped = false;
   private readonly nodes: Nodes;
   private node: Node | undefined;
-  private stopped = false;
   private readonly retried = new Set<unknown>();
 
   constructor(options: NodesOptions) {
@@ -34,34 +35,32 @@ export class Caller {
     return this.retried.size > 0;
   }
 
-  /** Returns the first response that `accept` agrees to, or a permanent failure. `retryAfter` reads the retry time of any other response. */
-  async call<Response>(
-    call: Call<Response>, accept: (response: Response) => boolean = () => true, retryAfter?: (response: Response) => number,
-  ): Promise<Response | RoomcastError> {
+  /** Repeats a call until a node responds to it or rejects it. */
+  async request<Response>(call: Call<Response>): Promise<Reply<Response>> {
     for (let ms = DEADLINE_MS; !this.stopped;) {
       const node = this.node ??= this.nodes.dial();
       const [error, response] = await new Promise<[ServiceError | null, Response | undefined]>((resolve) => {
         call(node, { deadline: Date.now() + ms }, (failure, value) => { resolve([failure, value]); });
       });
       this.retried.delete(call);
-      if (response && accept(response)) return response;
-      if (error) {
-        const code = String(error.metadata.get("roomcast-code")[0] ?? "rejected");
-        const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
-        if (isMalformed || !TEMPORARY.has(error.code)) return new RoomcastError(code, error.details);
-        if (error.code === status.DEADLINE_EXCEEDED) {
-          const isConnecting = node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
-          ms = Math.min(2 * ms, isConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
-        }
-        if (this.node === node) warn(`roomcast: a call to ${node.address} failed with ${status[error.code]} and is retried`);
+      if (!error) return { response: response as Response };
+      const [code, reason] = ["roomcast-code", "roomcast-reason"].map((name) => error.metadata.get(name)[0]?.toString());
+      const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
+      const isTemporary = !isMalformed && TEMPORARY.has(error.code), retryAfterMs = retryAfterOf(error);
+      const wasConnecting = error.code === status.DEADLINE_EXCEEDED
+        && node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
+      // Every node would reject an operation in a full namespace.
+      if (isTemporary && reason !== "memory_full" && this.node === node) {
+        if (code === undefined) warn(`roomcast: a call to ${node.address} failed with ${status[error.code]} and is retried`);
+        this.disconnect();
       }
-      if (this.node === node) this.disconnect();
+      if (code !== undefined || !isTemporary) return { rejection: { code: code ?? "rejected", message: error.details, reason, retryAfterMs, isTemporary } };
+      if (error.code === status.DEADLINE_EXCEEDED) ms = Math.min(2 * ms, wasConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
       this.retried.add(call);
-      const pause = retryPause(RETRY_PAUSE_MS, response ? retryAfter?.(response) : retryAfterOf(error));
-      await this.wait(pause);
+      await this.wait(retryPause(RETRY_PAUSE_MS, retryAfterMs));
     }
     this.retried.delete(call);
-    return new RoomcastError("closed", "the server was closed before a node confirmed the operation");
+    return { rejection: { code: "closed", message: "the server was closed before a node confirmed the operation", isTemporary: false } };
   }
 
   /** Sleeps in steps, so that a long pause does not delay a stop. */
@@ -70,11 +69,16 @@ export class Caller {
   }
 
   /** Reads a room's history from a node that has reached the offset `fresh`. */
-  history(request: HistoryRequest, fresh = ""): Promise<HistoryResponse__Output | RoomcastError> {
-    return this.call<HistoryResponse__Output>(
-      ({ api, metadata }, options, done) => api.History(request, metadata, options, done),
-      ({ offset, more }) => more || !sameLog(offset, fresh) || reaches(offset, fresh),
-    );
+  async history(request: HistoryRequest, fresh = ""): Promise<HistoryResponse__Output | RoomcastError> {
+    const call: Call<HistoryResponse__Output> = ({ api, metadata }, options, done) => api.History(request, metadata, options, done);
+    for (;;) {
+      const { response, rejection } = await this.request(call);
+      if (response && (response.more || !sameLog(response.offset, fresh) || reaches(response.offset, fresh))) return response;
+      if (rejection && !rejection.isTemporary) return new RoomcastError(rejection.code, rejection.message);
+      if (response) this.disconnect();
+      this.retried.add(call);
+      await this.wait(retryPause(RETRY_PAUSE_MS, rejection?.retryAfterMs));
+    }
   }
 
   /** Closes the connection. The next call opens a new one. */
@@ -92,5 +96,5 @@ export class Caller {
 
 /** Adds the name of the event that a failure concerns. */
 export function naming(error: RoomcastError, event: string | undefined): RoomcastError {
-  return new RoomcastError(error.code, error.message.replace(/^roomcast: /, ""), event);
+  return new RoomcastError(error.code, error.message.replace(/^roomcast: /, ""), event, error.retryAfterMs);
 }

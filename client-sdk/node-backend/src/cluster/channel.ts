@@ -3,10 +3,12 @@ import { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { report, RoomcastError } from "../errors.js";
 import { Follower } from "../follower.js";
+import type { Outcome, Publish } from "../lane.js";
 import { Nodes, warn, type NodesOptions } from "../nodes.js";
-import { Outbox, type Outcome, type Publish } from "../outbox.js";
+import { Outbox } from "../outbox.js";
 import type { Followed__Output } from "../protocol/roomcast/v1/Followed.js";
 import { eventBytes } from "../sending.js";
+import { WaitReporter } from "../waits.js";
 import { Backlog, type BacklogOptions } from "./backlog.js";
 import { naming } from "./caller.js";
 import { decode, Decoder, toJob } from "./codec.js";
@@ -52,7 +54,7 @@ export class Channel extends EventEmitter<Events> {
     this.setMaxListeners(0);
     this.nodes = new Nodes(options);
     this.outbox = new Outbox(options);
-    this.backlog = new Backlog(options, this.outbox.caller);
+    this.backlog = new Backlog(options, () => this.outbox.isStalled(namespace));
     this.ready = this.start();
   }
 
@@ -65,7 +67,7 @@ export class Channel extends EventEmitter<Events> {
   send(record: ChannelRecord, echo?: Echo, rooms?: string[]): boolean {
     const mark = ++this.marks, name = eventName(record);
     // Only events are limited, because a lost logout or kick would leave a session alive.
-    if (name !== undefined && !this.backlog.admit({ event: name })) return false;
+    if (name !== undefined && !this.backlog.admit(record.nsp, { event: name })) return false;
     const done = (outcome: Outcome) => {
       if (typeof outcome === "string") {
         this.follower?.expect(outcome);
@@ -79,7 +81,7 @@ export class Channel extends EventEmitter<Events> {
       // Sessions are read as the last event of a room, so they cannot travel in parts.
       if (record.saved) job.replace = undefined;
       (this.early ?? this.outbox).push(job);
-      const release = this.backlog.add(eventBytes(job.publish.event));
+      const release = this.backlog.add(record.nsp, eventBytes(job.publish.event));
       this.echoes.set(mark, (entry) => {
         release();
         echo?.(entry);
@@ -115,11 +117,13 @@ export class Channel extends EventEmitter<Events> {
   close(): void {
     this.closed = true;
     this.follower?.close();
-    this.outbox.caller.stop();
+    this.outbox.stop();
     for (const mark of [...this.echoes.keys()]) this.settle(mark);
   }
 
   private async start(): Promise<void> {
+    const wait = { namespace: this.namespace, since: performance.now(), reason: "the adapter has not read its channel yet, so clients wait" };
+    new WaitReporter(() => this.early ? [wait] : []).watch();
     for (;;) {
       const page = await this.outbox.caller.history({ namespace: this.namespace, room: PULSES_ROOM, last: PAST_PULSES });
       if (this.closed) break;

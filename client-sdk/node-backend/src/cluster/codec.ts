@@ -1,7 +1,7 @@
 // Converts records to events and back. A record that exceeds the nodes' `event_bytes_max` travels in parts.
 import { randomUUID } from "node:crypto";
 import { RoomcastError } from "../errors.js";
-import { LARGE_BYTES, type Outcome, type Publish } from "../outbox.js";
+import { LARGE_BYTES, type Outcome, type Publish } from "../lane.js";
 import { read } from "../own.js";
 import type { Event__Output } from "../protocol/roomcast/v1/Event.js";
 import { encode } from "../text.js";

@@ -45,7 +45,7 @@ export class Delivery {
     if (!socket.recovered) return;
     for (const data of missed) queue.insert(this.encode({ type: 2, data }), queue.last);
     for (const { broadcast, slots } of this.pending) {
-      if (isReplayed(broadcast) && selects(broadcast.opts, socket.rooms)) slots.set(socket, queue.reserve());
+      if (isReplayed(broadcast) && selects(broadcast.opts, socket.rooms)) slots.set(socket, queue.reserve(this.nsp.name));
     }
   }
 
@@ -64,7 +64,7 @@ export class Delivery {
     this.pending.add(pending);
     // `onAnyOutgoing` listeners expect an offset. The real one is not known yet.
     const packet = this.stamp(broadcast, this.channel.position);
-    return this.each({ packet, opts: broadcast.opts }, ack, (socket) => pending.slots.set(socket, this.queueOf(socket).reserve()));
+    return this.each({ packet, opts: broadcast.opts }, ack, (socket) => pending.slots.set(socket, this.queueOf(socket).reserve(this.nsp.name)));
   }
 
   /** Sends the broadcast of another server or of an emitter. */

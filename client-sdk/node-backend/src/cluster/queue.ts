@@ -12,6 +12,7 @@ export interface Frames { frames: unknown[]; options: object | undefined }
 
 /** The place of a broadcast that has not come back from the log yet. */
 export interface Slot {
+  namespace: string;
   /** Unset while the broadcast is pending. Empty if it failed. */
   content?: Frames;
   /** What was written between this broadcast and the next one. Unset once it was sent. */
@@ -56,9 +57,9 @@ export class SendQueue {
   }
 
   /** Reserves the next place, unless the connection is closing. */
-  reserve(): Slot | undefined {
+  reserve(namespace: string): Slot | undefined {
     if (this.connection.readyState !== "open") return undefined;
-    const slot: Slot = { following: [], releases: [this.backlog.add(0)] };
+    const slot: Slot = { namespace, following: [], releases: [this.backlog.add(namespace, 0)] };
     if (this.last) this.last.next = slot;
     this.first ??= slot;
     return this.last = slot;
@@ -91,8 +92,8 @@ export class SendQueue {
   /** Queues a write after a slot. A full backlog closes the connection, because a single frame cannot be left out. */
   private hold(slot: Slot, frame: unknown, options?: object): void {
     if (this.overflowed) return;
-    if (this.backlog.admit({ consequence: "a client's connection was closed" })) {
-      slot.releases.push(this.backlog.add(typeof frame === "string" ? frame.length : (frame as Partial<Buffer>).byteLength ?? 0));
+    if (this.backlog.admit(slot.namespace, { consequence: "a client's connection was closed" })) {
+      slot.releases.push(this.backlog.add(slot.namespace, typeof frame === "string" ? frame.length : (frame as Partial<Buffer>).byteLength ?? 0));
       this.insert({ frames: [frame], options }, slot);
       return;
     }

@@ -1,6 +1,8 @@
-import { report, RoomcastError, type ErrorOptions } from "../errors.js";
+import { report, RoomcastError } from "../errors.js";
+import type { Outcome } from "../lane.js";
 import { warn } from "../nodes.js";
-import type { Outbox, Outcome } from "../outbox.js";
+import type { Outbox } from "../outbox.js";
+import { Backlog, type BacklogOptions } from "./backlog.js";
 import { naming } from "./caller.js";
 import { toJob } from "./codec.js";
 import { EMITTER_UID, PULSES_ROOM, recordOf, type Message } from "./records.js";
@@ -12,19 +14,24 @@ const CHECK_PAUSE_MS = 250;
  * discarded if a later check still finds no server, so an application without adapters does not log its events twice.
  */
 export class Relay {
+  /** A full channel limits only the copies. */
+  private readonly backlog: Backlog;
   private copying = false;
   private held: { copy: () => void; settled: (() => void) | undefined }[] = [];
   private checking = Promise.resolve();
   private checkedAt = 0;
   private timer: NodeJS.Timeout | undefined;
 
-  constructor(private readonly outbox: Outbox, private readonly channel: string, private readonly options: ErrorOptions) {}
+  constructor(private readonly outbox: Outbox, private readonly channel: string, private readonly options: BacklogOptions) {
+    this.backlog = new Backlog(options, () => outbox.isStalled(channel));
+  }
 
-  /** Calls `settled` after the copy was committed, has failed or was discarded. */
-  send(nsp: string, message: () => Message, event?: string, settled?: () => void): void {
+  send(nsp: string, message: () => Message, event?: { name: string; bytes: number }): void {
+    if (event && !this.backlog.admit(nsp, { event: event.name, consequence: "the adapter servers do not get it" })) return;
+    const settled = event && this.backlog.add(nsp, event.bytes);
     const done = (outcome: Outcome) => {
       settled?.();
-      if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event));
+      if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event?.name));
     };
     const copy = () => {
       try {

@@ -1,0 +1,119 @@
+// The jobs of one namespace in an outbox.
+import type { Call } from "./cluster/caller.js";
+import { RoomcastError } from "./errors.js";
+import type { PublishRequest } from "./protocol/roomcast/v1/PublishRequest.js";
+import { describe, eventBytes, type Rejection } from "./sending.js";
+import type { Wait } from "./waits.js";
+
+/** The offset of a committed operation, or the reason why it failed permanently. */
+export type Outcome = string | RoomcastError;
+
+export interface Publish {
+  publish: PublishRequest;
+  done: (outcome: Outcome) => void;
+  /** Returns the jobs that take this job's place in the queue if its event is too large. */
+  replace?: (() => Publish[]) | undefined;
+}
+
+export interface Operation {
+  namespace: string;
+  call: Call<{ offset: string }>;
+  done: (outcome: Outcome) => void;
+  /** Whether it is a leave or a disconnect. These remove a client's access, and a full namespace accepts them. */
+  isRemoval: boolean;
+}
+
+export type Job = Publish | Operation;
+
+/** A larger event ends its namespace's part of a batch, so that no later event can overtake its replacement. */
+export const LARGE_BYTES = 256 * 1024;
+/** No node accepts a larger event, whatever its settings. */
+const EVENT_BYTES_MAX = 5 * 1024 * 1024;
+/** A burst can make a namespace look full for about a second. If it is still full after this time, it can stay full for hours. */
+const FULL_MS = 3000;
+
+export class Lane implements Wait {
+  since = performance.now();
+  reason: string | undefined;
+  /** Whether its last attempt has failed temporarily. */
+  isRejected = false;
+  private jobs: Job[] = [];
+  private lastRemoval: Operation | undefined;
+  private fullSince: number | undefined;
+
+  constructor(readonly namespace: string) {}
+
+  get length(): number {
+    return this.jobs.length;
+  }
+
+  get head(): Job | undefined {
+    return this.jobs[0];
+  }
+
+  push(job: Job): void {
+    this.jobs.push(job);
+    if ("call" in job && job.isRemoval) this.lastRemoval = job;
+  }
+
+  /** Replaces or fails the first jobs while they do not fit into any request. */
+  removeOversized(): void {
+    for (let job; (job = this.head) && !("call" in job) && sizeOf(job) > EVENT_BYTES_MAX;) {
+      this.jobs.splice(0, 1, ...job.replace?.() ?? []);
+      if (!job.replace) job.done(new RoomcastError("too_large", `its ${String(sizeOf(job))} bytes exceed the nodes' event_bytes_max`));
+    }
+  }
+
+  takeOperation(): void {
+    this.jobs.shift();
+  }
+
+  /** Takes the first events, and subtracts them from `free`. A rejected lane gives one, so that no later event overtakes it. */
+  takePublishes(free: { jobs: number; bytes: number }, isBatchEmpty: boolean): Publish[] {
+    const taken: Publish[] = [];
+    for (const job of this.jobs) {
+      if ("call" in job || !free.jobs) break;
+      const bytes = sizeOf(job);
+      if (bytes > free.bytes && (taken.length || !isBatchEmpty)) break;
+      taken.push(job);
+      [free.jobs, free.bytes] = [free.jobs - 1, free.bytes - bytes];
+      if (this.isRejected || bytes > LARGE_BYTES) break;
+    }
+    this.jobs.splice(0, taken.length);
+    return taken;
+  }
+
+  /** The taken jobs are finished. After a rejection, the wait lasts until the lane is empty, because it may never catch up. */
+  progressed(replacements: Publish[]): void {
+    this.jobs.unshift(...replacements);
+    [this.isRejected, this.fullSince] = [false, undefined];
+    if (this.reason === undefined) this.since = performance.now();
+  }
+
+  /** Puts jobs back. Returns whether the lane must pause before its next attempt. */
+  rejected(jobs: Job[], rejection: Rejection): boolean {
+    const now = performance.now();
+    this.jobs.unshift(...jobs);
+    [this.isRejected, this.reason] = [true, describe(rejection)];
+    this.fullSince = rejection.reason === "memory_full" ? this.fullSince ?? now : undefined;
+    return now - (this.fullSince ?? now) < FULL_MS || !this.makeWayForRemoval(rejection);
+  }
+
+  /**
+   * Gives up the rejected job and the events that precede a leave or a disconnect. They cannot be sent after it instead,
+   * because their targets could then select other sockets. Returns false if no such operation waits.
+   */
+  private makeWayForRemoval({ message }: Rejection): boolean {
+    const end = this.lastRemoval ? this.jobs.indexOf(this.lastRemoval) : -1;
+    if (end <= 0) return false;
+    const error = new RoomcastError("memory_full", `${message}, and a later leave or disconnect in ${JSON.stringify(this.namespace)} cannot wait`);
+    const isDropped = (job: Job, index: number) => index < end && (!index || !("call" in job)), dropped = this.jobs.filter(isDropped);
+    this.jobs = this.jobs.filter((job, index) => !isDropped(job, index));
+    for (const job of dropped) job.done(error);
+    return true;
+  }
+}
+
+export function sizeOf({ publish: { event, target } }: Publish): number {
+  return eventBytes(event) + Buffer.byteLength([event?.name, target?.rooms, target?.except].join());
+}
