@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Emitter } from "../dist/esm/index.js";
-import { application, client, heard, nodes, until } from "./world.mjs";
+import { server, visitor } from "./adapters.mjs";
+import { ownNodes } from "./own_nodes.mjs";
+import { application, client, heard, nodes, sleep, until } from "./world.mjs";
 
 for (const [route, code] of [["close-namespaces", "namespace_closed"], ["begin-split", "namespace_moving"]]) {
   test(`${code} is reported and delays no other namespace`, { timeout: 60_000 }, async (t) => {
@@ -33,3 +35,67 @@ for (const [route, code] of [["close-namespaces", "namespace_closed"], ["begin-s
     assert.deepEqual(errors, [code, code]);
   });
 }
+
+async function post([node], route, body) {
+  const request = { method: "POST", headers: { "content-type": "application/json", "roomcast-fields": "all" }, body: JSON.stringify(body) };
+  return (await globalThis.fetch(`http://${node}/v1/${route}`, request)).json();
+}
+
+/** Returns a function that waits for the warning about a namespace. */
+function watchWaits(t) {
+  const messages = [], listener = ({ code, message }) => code === "ROOMCAST_WAITING" && messages.push(message);
+  process.on("warning", listener);
+  t.after(() => process.off("warning", listener));
+  return (pattern, count = 1) => until(() => messages.filter((message) => pattern.test(message)).length >= count, 40_000);
+}
+
+test("an arriving namespace is reported and delays no other namespace", async (t) => {
+  const cluster = await ownNodes(1), { nodes } = cluster, warned = watchWaits(t);
+  await until(async () => (await post(nodes, "begin-split", { namespaces: ["/arriving"] })).ok);
+  await cluster.backup();
+  await cluster.restore("--split");
+  await until(async () => (await post(nodes, "open-namespaces", { namespaces: ["/other"], force: true })).ok);
+  const io = await application(t, (io) => io.of("/other").on("connection", (socket) => socket.on("work", (n, ack) => {
+    io.of("/arriving").emit("n", n);
+    socket.nsp.emit("n", n);
+    ack();
+  })), { nodes, onError: () => undefined });
+  io.of("/arriving").emit("n", "first");
+  const user = await visitor(t, cluster, "/other"), emitter = new Emitter({ nodes, channel: false, onError: () => undefined });
+  t.after(() => emitter.outbox.stop());
+  const numbers = Array.from({ length: 50 }, (_, n) => n);
+  for (const n of numbers) await user.timeout(20_000).emitWithAck("work", n);
+  for (const n of numbers) for (const name of ["/arriving", "/other"]) emitter.of(name).emit("n", n);
+  await until(() => user.values.length === 100);
+  assert.deepEqual(user.values, [...numbers, ...numbers]);
+  await warned(/"\/arriving" have waited .* moving to this cell/, 2);
+});
+
+test("a full namespace is reported, and delays neither another namespace nor its own disconnect", async (t) => {
+  const cluster = await ownNodes(1, ["--memory-limit", "128MiB", "--backend-policies", "/unused=wait"]), { nodes } = cluster;
+  const [quiet, banned] = [await visitor(t, cluster, "/quiet"), await visitor(t, cluster, "/full")];
+  const adapter = await server(t, { nodes, channel: "/full" }), errors = [], warned = watchWaits(t);
+  await visitor(t, adapter);
+  // Each room takes memory. The state counts as full once it has rejected even the smallest events for some seconds.
+  let [rooms, next, acceptedAt] = [100, 0, Date.now()];
+  await until(async () => {
+    const publish = () => ({ namespace: "/full", event: "fill", rooms: Array.from({ length: rooms }, () => `user:${++next}`) });
+    const { outcomes = [] } = await post(nodes, "publish-batch", { publishes: Array.from({ length: rooms > 1 ? 50 : 500 }, publish) });
+    if (outcomes[0]?.error?.reason !== "memory_full" || outcomes.some(({ ok }) => ok)) acceptedAt = Date.now();
+    else if (Date.now() < acceptedAt + 3000) await sleep(300);
+    else if (rooms > 1) [rooms, acceptedAt] = [1, Date.now()];
+    else return true;
+  }, 200_000);
+  const emitter = new Emitter({ nodes, channel: false, onError: ({ code, event }) => errors.push([code, event]) });
+  t.after(() => emitter.outbox.stop());
+  // This event needs more memory than the smallest ones, so it does not fit if a few bytes become free.
+  emitter.of("/full").to(Array.from({ length: 900 }, (_, index) => `new:${index}`)).emit("waits");
+  adapter.io.emit("waits");
+  await warned(/"\/full" have waited .*memory_full/, 2);
+  emitter.of("/quiet").emit("arrives");
+  await until(() => quiet.names.includes("arrives"));
+  emitter.of("/full").in(banned.id).disconnectSockets();
+  await emitter.close();
+  await until(() => banned.disconnected && errors.length);
+  assert.deepEqual(errors, [["memory_full", "waits"]]);
+});

@@ -7,11 +7,11 @@ import { Operations } from "../dist/esm/backend/operations.js";
 import { Emitter } from "../dist/esm/emitter.js";
 import { Outbox } from "../dist/esm/outbox.js";
 
-const target = { rooms: ["socket"] };
+const target = { rooms: ["socket"] }, NAMESPACES = ["/a", "/b"];
 const operations = fc.constantFrom(
   { socketsJoin: { target, rooms: ["room"] } }, { socketsLeave: { target, rooms: ["room"] } },
   { setData: { data: "1" } }, { setData: { data: "2" } }, { emit: { target } },
-);
+).chain((operation) => fc.constantFrom(...NAMESPACES).map((namespace) => ({ ...operation, namespace })));
 const steps = fc.oneof(
   { weight: 3, arbitrary: fc.tuple(fc.constant("submit"), operations) },
   { weight: 3, arbitrary: fc.tuple(fc.constant("execute"), fc.constantFrom("done", "done", "done", "unavailable", "unknown_outcome")) },
@@ -19,12 +19,14 @@ const steps = fc.oneof(
   { weight: 1, arbitrary: fc.tuple(fc.constantFrom("failOver", "wait")) },
 );
 
-function apply(state, { socketsJoin, socketsLeave, setData }) {
+function apply(states, { namespace, number, emit, socketsJoin, socketsLeave, setData }) {
+  const state = states[namespace] ??= { events: [] };
   if (socketsJoin || socketsLeave) state.isMember = Boolean(socketsJoin);
   if (setData) state.data = setData.data;
+  if (emit && !state.events.includes(number)) state.events.push(number);
 }
 
-/** A process and its node. */
+/** A process and its node. After a failure, the node rejects all operations until a message has the field `retry`. */
 class Model {
   queue = new Operations(() => ({ schedule() {}, redial: () => this.failOver() }));
   expected = {};
@@ -32,25 +34,35 @@ class Model {
   sent = [];
   results = [];
   unsettled = 0;
+  awaitsRetry = false;
+  /** The namespace whose operations always fail. */
+  stuck;
 
   constructor(timers) {
     this.wait = () => { for (const callback of [...timers]) if (timers.delete(callback)) callback(); };
   }
 
-  submit(operation) {
-    apply(this.expected, operation);
+  submit({ ...operation }) {
     this.unsettled++;
-    this.queue.submit({ ...operation }, operation.setData ? "background" : "ordered", () => this.unsettled--);
+    this.queue.submit(operation, operation.setData ? "background" : "ordered", () => this.unsettled--);
+    apply(this.expected, operation);
+  }
+
+  collect() {
+    const messages = [];
+    this.queue.collect(messages);
+    for (const { operations } of messages) this.sent.push(...operations.retry ? ["retry"] : [], ...operations.operations);
   }
 
   execute(code) {
-    const messages = [];
-    this.queue.collect(messages);
-    this.sent.push(...messages.flatMap((message) => message.operations.operations.map((operation) => ({ ...operation }))));
-    const operation = this.sent.shift();
+    this.collect();
+    for (; this.sent[0] === "retry"; this.sent.shift()) this.awaitsRetry = false;
+    const operation = this.sent.shift(), message = this.awaitsRetry ? "an earlier operation awaits its retry" : "";
     if (!operation) return;
+    if (this.awaitsRetry || operation.namespace === this.stuck) code = "unavailable";
     if (code !== "unavailable") apply(this.actual, operation);
-    this.results.push({ number: operation.number, ...code === "done" ? { done: {} } : { error: { code, message: "" } } });
+    this.awaitsRetry = code !== "done";
+    this.results.push({ number: operation.number, ...code === "done" ? { done: {} } : { error: { code, message } } });
   }
 
   report(index) {
@@ -58,45 +70,74 @@ class Model {
   }
 
   failOver() {
-    [this.sent, this.results] = [[], []];
+    [this.sent, this.results, this.awaitsRetry] = [[], [], false];
     this.queue.lost();
+  }
+
+  /** Lets the node respond to everything. With `mayWait`, time passes too. */
+  finish(mayWait) {
+    for (let round = 0; round < 400; round++) {
+      this.execute("done");
+      while (this.results.length) this.report(0);
+      if (mayWait && !this.sent.length) this.wait();
+    }
   }
 }
 
-test("retries leave the rooms and the data that the program's order gives", (t) => {
-  // `t.mock.timers` behaves differently in early versions of Node.js 20.
+/** `t.mock.timers` behaves differently in early versions of Node.js 20. */
+function mockTimers(t) {
   const timers = new Set();
   t.mock.method(globalThis, "setTimeout", (callback) => timers.add(callback) && callback);
   t.mock.method(globalThis, "clearTimeout", (callback) => timers.delete(callback));
+  t.mock.method(globalThis, "setInterval", () => ({ unref: () => true }));
+  return timers;
+}
+
+const RUNS = { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 3000) };
+
+test("retries leave the events, the rooms and the data that the program's order gives", (t) => {
+  const timers = mockTimers(t);
   fc.assert(fc.property(fc.array(steps, { maxLength: 80, size: "max" }), (program) => {
     const model = new Model(timers);
     for (const [step, argument] of program) model[step](argument);
-    for (let round = 0; round < 300; round++) {
-      model.execute("done");
-      while (model.results.length) model.report(0);
-      if (!model.sent.length) model.wait();
-    }
-    assert.deepEqual([model.actual, model.unsettled, model.queue.size], [model.expected, 0, 0]);
-  }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 3000) });
+    model.finish(true);
+    assert.deepEqual([model.actual, model.unsettled, model.queue.size, model.queue.lanes.size], [model.expected, 0, 0, 0]);
+  }), RUNS);
 });
 
-test("a retry time postpones the retry of all operations", (t) => {
+test("the operations and packets of a namespace wait for no pause of another namespace", (t) => {
+  const timers = mockTimers(t);
+  fc.assert(fc.property(fc.array(steps, { maxLength: 80, size: "max" }), (program) => {
+    const model = Object.assign(new Model(timers), { stuck: "/a" }), released = [];
+    model.submit({ namespace: "/a", emit: { target } });
+    for (const [step, argument] of program) model[step](step === "execute" ? "done" : argument);
+    for (const namespace of NAMESPACES) model.queue.afterCommit(namespace, () => released.push(namespace));
+    model.queue.afterAllCommits(() => released.push("all"));
+    model.finish(false);
+    assert.deepEqual([model.actual["/b"], released], [model.expected["/b"], ["/b"]]);
+    timers.clear();
+  }), RUNS);
+});
+
+test("a retry time postpones the retry of all operations of its namespace", (t) => {
   const pauses = new Set(), model = new Model();
   t.mock.method(Math, "random", () => 0.5);
+  t.mock.method(globalThis, "setInterval", () => ({ unref: () => true }));
   t.mock.method(globalThis, "setTimeout", (_, ms) => pauses.add(ms) && ms);
   t.mock.method(globalThis, "clearTimeout", (ms) => pauses.delete(ms));
-  [{ code: "unavailable" }, { code: "overloaded", retryAfterMs: 1000 }, { code: "unavailable" }].forEach((error, index) => {
-    model.submit({ emit: { target } });
-    model.queue.settle({ number: index + 1, error });
-  });
+  const errors = [{ code: "unavailable" }, { code: "overloaded", retryAfterMs: 1000 }, { code: "unavailable" }];
+  errors.forEach(() => model.submit({ emit: { target } }));
+  model.collect();
+  errors.forEach((error, index) => model.queue.settle({ number: index + 1, error }));
   assert.deepEqual([...pauses], [1250]);
 });
 
 test("an operation in a closed namespace fails without delaying later ones", async (t) => {
   const error = { code: "namespace_closed", message: "the namespace is closed" };
   const model = new Model(), later = t.mock.fn();
-  model.submit({ emit: { target } });
-  model.queue.afterCommit(later);
+  model.submit({ namespace: "/", emit: { target } });
+  model.queue.afterCommit("/", later);
+  model.collect();
   model.queue.settle({ number: 1, error });
   assert.equal(later.mock.callCount(), 1);
 

@@ -37,11 +37,12 @@ export async function ownNodes(count, flags = [], tokens = undefined) {
   return {
     nodes, clients, processes, start, kill, port: clients[0].split(":")[1],
     backup: () => run("backup", "--api", nodes[0], "--to", backup),
-    async restore() {
+    /** With `--split`, the nodes become the new cell of a split. */
+    async restore(...flags) {
       await each(kill);
       const name = randomUUID();
       await each((_, { dataDir }) => rmSync(dataDir, { recursive: true }));
-      await each((_, { identity }) => run("restore", "--from", backup, "--new-cluster", name, ...identity));
+      await each((_, { identity }) => run("restore", "--from", backup, "--new-cluster", name, ...flags, ...identity));
       await each(start);
     },
     /** Copies the disks of paused nodes, so that their clients stay connected. */

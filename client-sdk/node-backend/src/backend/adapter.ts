@@ -41,7 +41,7 @@ export class BackendAdapter extends Adapter {
   }
 
   override close(): void {
-    this.uplink.operations.afterCommit(() => {
+    this.uplink.operations.afterCommit(this.nsp.name, () => {
       if (!this.nsp.server._nsps.get(this.nsp.name)?.sockets.size) this.uplink.operations.offsets.delete(this.nsp.name);
     });
   }
@@ -130,11 +130,11 @@ export class BackendAdapter extends Adapter {
   override broadcast(packet: Packet, options: BroadcastOptions): void {
     if (options.flags?.local) {
       if (isDropped(true, options)) return;
-      if (!this.application.recovers || this.uplink.accepts(encode(packet.data))) super.broadcast(packet, options);
+      if (!this.application.recovers || this.uplink.accepts(this.nsp.name, encode(packet.data))) super.broadcast(packet, options);
       return;
     }
     const event = encode(packet.data), own = this.own(options), isVolatile = options.flags?.volatile ?? false;
-    if (isDropped(true, options) || !this.uplink.accepts(event)) return;
+    if (isDropped(true, options) || !this.uplink.accepts(this.nsp.name, event)) return;
     this.notifyOutgoing(own, packet, options);
     const busy = isVolatile ? own.filter(({ transport }) => !transport.writable).map(({ sid }) => sid) : [];
     for (const connection of own) {
@@ -156,7 +156,7 @@ export class BackendAdapter extends Adapter {
       return;
     }
     const event = encode(packet.data), own = this.own(options), targets = this.targets(options, event.name), [first] = targets;
-    if (!first || isDropped(true, options) || !this.uplink.accepts(event)) return; // The caller's timeout expires.
+    if (!first || isDropped(true, options) || !this.uplink.accepts(this.nsp.name, event)) return; // The caller's timeout expires.
     let count = 0;
     const isSplit = this.exclude(first, own.map(({ sid }) => sid));
     if (isSplit) super.broadcastWithAck(packet, options, (clients) => { count = clients; }, acknowledged);

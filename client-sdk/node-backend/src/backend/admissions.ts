@@ -137,7 +137,7 @@ export class Admissions {
         this.accepted.set(socket, connection);
         const accept = { ...decision, recovery: recovers ? RECOVERY.ALWAYS : RECOVERY.OFF, roomPrefix: PRIVATE_PREFIX };
         // The client must not receive what was broadcast before it connected.
-        uplink.operations.afterCommit(() => { reply({ admission: { call, accept } }); });
+        uplink.operations.afterCommit(namespace, () => { reply({ admission: { call, accept } }); });
       } else if ("message" in decision) reply({ admission: { call, reject: { message: decision.message, data: decision.about } } });
       else reply({ admission: { call } });
     };

@@ -28,8 +28,8 @@ export class CallAcks {
     const call = this.open.get(id), { operations } = this.uplink;
     this.open.delete(id);
     if (!call) this.connection.fail(new RoomcastError("overloaded", `more than ${String(OPEN_MAX)} open acknowledgements need feature level 5`));
-    else if (this.uplink.accepts({ name: call.message.event?.event?.name ?? "", args, attachments }, this.connection.fail)) {
-      operations.afterCommit(() => {
+    else if (this.uplink.accepts(this.connection.namespace, { name: call.message.event?.event?.name ?? "", args, attachments }, this.connection.fail)) {
+      operations.afterCommit(this.connection.namespace, () => {
         call.reply({ lateAnswer: { call: call.number, answer: { args, attachments, after: operations.offset(this.connection.namespace) } } });
       });
     }
@@ -38,7 +38,7 @@ export class CallAcks {
   /** Emits an event, and passes the client's acknowledgement to the application. */
   ask(packet: Packet, timeout = ACK_WAIT_MS): void {
     const { connection, uplink } = this, { namespace, target, fail } = connection, event = toEvent(packet);
-    if (!uplink.accepts(event, fail)) return;
+    if (!uplink.accepts(namespace, event, fail)) return;
     const timeoutMs = Math.max(1, Math.min(timeout, ACK_WAIT_MS));
     uplink.operations.submit({ namespace, ask: { target, event, timeoutMs } }, "once", ({ answers, error }) => {
       const [answer] = answers?.answers ?? [];

@@ -52,8 +52,8 @@ export class Outgoing {
 
 /**
  * The ordered path to one client, which bypasses the log. Two rules keep its packets in program order with logged events
- * (docs/internals/design.md, "Channels"). A packet waits until the operations before it are committed. Before an event for
- * this client enters the log, its unconfirmed packets enter the log too.
+ * (docs/internals/design.md, "Channels"). A packet waits until its namespace's earlier operations are committed. Before an
+ * event for this client enters the log, its unconfirmed packets enter the log too.
  */
 export class Channel {
   /** The sequence number of the client's last packet that this object has handled. */
@@ -86,7 +86,7 @@ export class Channel {
     for (; data.length > size; data = data.subarray(size)) this.append(Kind.FRAGMENT, data.subarray(0, size), [], undefined);
     const last = this.append(kind, data, attachments.map(({ length }) => length), ackId);
     this.uplink.outgoing.watch(this);
-    this.uplink.operations.afterCommit(() => { this.release(last); });
+    this.uplink.operations.afterCommit(this.namespace, () => { this.release(last); });
   }
 
   private append(kind: Packet["kind"], data: Buffer, attachmentLengths: number[], ackId: number | undefined): number {

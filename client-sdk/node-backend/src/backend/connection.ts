@@ -238,7 +238,7 @@ export class Connection extends EventEmitter {
   /** Sends an event through the log, from which a recovering client gets it. */
   publish(event: NamedEvent, isVolatile: boolean): void {
     const { uplink } = this.application;
-    if (!uplink.accepts(event, this.fail)) return;
+    if (!uplink.accepts(this.namespace, event, this.fail)) return;
     this.channel?.logUnconfirmed();
     uplink.publish(this.namespace, this.target, event, isVolatile, this.fail);
   }

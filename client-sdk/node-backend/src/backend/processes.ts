@@ -4,7 +4,7 @@ import { ownSockets, read } from "../own.js";
 import type { BackendEvent__Output } from "../protocol/roomcast/v1/BackendEvent.js";
 import type { _roomcast_v1_Done_Answer as Answer } from "../protocol/roomcast/v1/Done.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
-import { eventBytes, retryPause, within } from "../sending.js";
+import { eventBytes, RETRY_PAUSE_MS, retryPause, within } from "../sending.js";
 import { encode, type NamedEvent } from "../text.js";
 import type { Application } from "./application.js";
 import { ExpiringMap } from "./expiring.js";
@@ -20,7 +20,7 @@ const RESUMED = "roomcast:resumed", PREDECESSOR_MS = 2000;
 const DIED = "roomcast:died", AGREEMENT_MS = 5000;
 /** The acknowledgement of a process that does not have the namespace. */
 const ABSENT = { args: "" };
-const TIMEOUT_MS = 10_000, RETRY_PAUSE_MS = 200;
+const TIMEOUT_MS = 10_000;
 /** The largest event or acknowledgement that fits into a message of the stream. */
 const BYTES_MAX = 7 * 1024 * 1024;
 
@@ -54,14 +54,14 @@ export class Processes {
   async predecessorEnded(namespace: string, id: string, generation: number): Promise<void> {
     const { uplink, connections } = this.application;
     const tell = { event: encode([RESUMED, id, generation]), withAck: true, timeoutMs: PREDECESSOR_MS };
-    await within(PREDECESSOR_MS, connections.get(id) ? this.ended(id, generation) : uplink.operations.request({ namespace, tell }, "once"));
+    await within(PREDECESSOR_MS, connections.get(id) ? this.ended(namespace, id, generation) : uplink.operations.request({ namespace, tell }, "once"));
   }
 
   agreeOnDeath(route: number): Promise<unknown> {
     return within(AGREEMENT_MS, this.deliver("/", encode([DIED, route]), true));
   }
 
-  private async ended(id: string, before: number): Promise<void> {
+  private async ended(namespace: string, id: string, before: number): Promise<void> {
     const { uplink, connections } = this.application, connection = connections.get(id);
     if (connection && connection.generation < before && connection.readyState !== "closed") {
       // The session has resumed, so there is no need to wait for a node that is in doubt.
@@ -69,7 +69,7 @@ export class Processes {
       else await new Promise((resolve) => connection.once("close", resolve));
     }
     await connections.handlersRunning;
-    await uplink.committed();
+    await uplink.committed(namespace);
   }
 
   private async deliver(namespace: string, event: NamedEvent, withAck: boolean): Promise<Omit<Result, "number">> {
@@ -98,7 +98,7 @@ export class Processes {
     if (!wantsAnswer || !nsp) done(ABSENT);
     if (!nsp || !event) return;
     const args = read(event);
-    if (event.name === RESUMED) void this.ended(String(args[0]), Number(args[1])).then(() => { done(ABSENT); });
+    if (event.name === RESUMED) void this.ended(namespace, String(args[0]), Number(args[1])).then(() => { done(ABSENT); });
     else if (event.name === DIED) {
       uplink.routes.giveUp(Number(args[0]));
       void Promise.resolve(connections.handlersRunning).then(() => uplink.committed()).then(() => { done(ABSENT); });

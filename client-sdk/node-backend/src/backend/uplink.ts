@@ -11,7 +11,7 @@ import type { NamedEvent } from "../text.js";
 import { Outgoing } from "./channel.js";
 import { Link, type Call } from "./link.js";
 import { Namespaces } from "./namespaces.js";
-import { Operations } from "./operations.js";
+import { Operations, PENDING_MAX } from "./operations.js";
 import type { RoomcastOptions } from "./options.js";
 import { Routes } from "./routes.js";
 
@@ -30,8 +30,6 @@ const WIDEST: Limits__Output = { eventBytesMax: 4_000_000, roomsPerSocketMax: 10
 const WINDOW = 4096;
 /** The most further streams for namespaces at protocol level 1. */
 const EXTRA_STREAMS_MAX = 15;
-/** The most operations that wait for the cluster. Further events are reported as not sent. */
-const PENDING_MAX = 1_000_000;
 /** How long unfinished work on a background link keeps the process alive. */
 const BACKGROUND_MS = 5000, POLL_MS = 20;
 const VOLATILE = 1;
@@ -104,6 +102,9 @@ export class Uplink {
     this.keepingAlive ??= (async () => {
       const deadline = Date.now() + BACKGROUND_MS;
       while (this.operations.size && Date.now() < deadline) await sleep(POLL_MS);
+      if (!this.operations.isDrained) {
+        this.report(new RoomcastError("timeout", `the process can exit with ${String(this.operations.size)} unconfirmed operations; await flush() first`));
+      }
       this.keepingAlive = undefined;
     })();
   }
@@ -129,9 +130,12 @@ export class Uplink {
     await Promise.all(this.extraLinks.map(({ ready }) => ready));
   }
 
-  /** Resolves after the emits, joins and leaves so far are committed. */
-  committed(): Promise<void> {
-    return new Promise((resolve) => { this.operations.afterCommit(resolve); });
+  /** Resolves after the emits, joins and leaves so far are committed, by default in all namespaces. */
+  committed(namespace?: string): Promise<void> {
+    return new Promise((resolve) => {
+      if (namespace === undefined) this.operations.afterAllCommits(resolve);
+      else this.operations.afterCommit(namespace, resolve);
+    });
   }
 
   /** Returns a new idempotency key. */
@@ -144,13 +148,13 @@ export class Uplink {
   };
 
   /** Checks whether an event can enter the log, and reports it otherwise. */
-  accepts(event: NamedEvent, fail = this.report): boolean {
+  accepts(namespace: string, event: NamedEvent, fail = this.report): boolean {
     const name = event.numericName ? event.name : JSON.stringify(event.name), { eventBytesMax } = this.limits;
     const bytes = Buffer.byteLength(name) + eventBytes(event) + (event.args ? 1 : 2);
     if (bytes > eventBytesMax) {
       fail(new RoomcastError("too_large", `it has ${String(bytes)} bytes, and event_bytes_max is ${String(eventBytesMax)}`, event.name));
-    } else if (this.operations.size >= PENDING_MAX) {
-      fail(new RoomcastError("queue_full", `${String(PENDING_MAX)} operations are waiting for the cluster`, event.name));
+    } else if (this.operations.isFull(namespace)) {
+      fail(new RoomcastError("queue_full", `its namespace has used its share of ${String(PENDING_MAX)} waiting operations`, event.name));
     } else return true;
     return false;
   }
@@ -160,7 +164,7 @@ export class Uplink {
     const { operations } = this, { numericName } = event;
     if (isVolatile) {
       if (!this.link.welcome) return;
-      operations.afterCommit(() => { operations.post({ namespace, emit: { target, event, numericName, class: VOLATILE } }); });
+      operations.afterCommit(namespace, () => { operations.post({ namespace, emit: { target, event, numericName, class: VOLATILE } }); });
       return;
     }
     operations.submit({ namespace, emit: { target, event, numericName, key: this.key() } }, "ordered", ({ error }) => {
