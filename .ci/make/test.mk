@@ -2,7 +2,7 @@
 
 ##@ Further tests
 
-.PHONY: test-all test-manual python web backends chart e2e-k8s autobahn guard sim-check main-programs test-programs main-tests \
+.PHONY: test-all test-manual python python-versions web backends chart e2e-k8s autobahn guard sim-check main-programs test-programs main-tests \
 	local-tests search-tests cluster-suite cluster-extras upgrade-tests portable-tests doc-tests script-tests old-releases sim-program
 
 test-all: ## Run every test and check that `make test` omits; STRICT=1 turns a skipped test into a failure
@@ -18,6 +18,10 @@ test-manual: test-programs old-releases interop ## Execute the manual's code blo
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
 	@.ci/need "redis-server --version" redis-server
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
+
+python-versions: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the wheel with its lowest and newest dependencies, and with a current Python
+	@.ci/need "redis-server --version" redis-server
+	ROOMCAST_BIN=$(TESTED_BIN) $(PYTHON_SDK)/tests/versions/run $(VENV) $(WHEELS)/*.whl
 
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test --test-concurrency=2 test/*.test.mjs

@@ -44,6 +44,7 @@ const ALL = [
     // Only unoptimised nodes check openraft's invariants.
     { target: "soak", about: "three minutes of random faults", after: INSTALLED, flags: ["MINUTES=3"], nightly: true },
     optimised({ target: "python", about: "the Python package" }),
+    optimised({ target: "python-versions", about: "the Python package with other versions of its dependencies", nightly: true }),
     optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
     optimised({ target: "web", about: "the package for browsers" }),
     optimised({ target: "page-web", about: "the React example in Chromium and Firefox", nightly: true }),

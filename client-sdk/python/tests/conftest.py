@@ -11,6 +11,7 @@ os.environ["no_proxy"] = "127.0.0.1"
 pytest.register_assert_rewrite("listener")
 
 from cluster import Cluster, running  # noqa: E402
+from manager_world import Options, World  # noqa: E402
 from proxy import Proxy  # noqa: E402
 from roomcast import AsyncPublisher  # noqa: E402
 
@@ -39,6 +40,18 @@ def namespace() -> str:
 async def publisher(cluster: Cluster, namespace: str) -> AsyncIterator[AsyncPublisher]:
     async with cluster.publisher(namespace) as opened:
         yield opened
+
+
+@pytest.fixture
+async def world() -> AsyncIterator[World]:
+    async with World() as opened:
+        yield opened
+
+
+@pytest.fixture
+def options(cluster: Cluster, namespace: str) -> Options:
+    """The options of a manager."""
+    return {"nodes": cluster.apis, "channel": namespace, "token": cluster.api_token}
 
 
 @pytest.fixture

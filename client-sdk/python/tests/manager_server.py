@@ -14,6 +14,7 @@ import ast
 import functools
 import json
 import logging
+import signal
 import socket
 from collections.abc import Iterator
 from typing import Any
@@ -51,6 +52,8 @@ def serve_blocking() -> None:
     import flask
     import flask_socketio
 
+    # Like a production server, this one exits normally after SIGTERM.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     app = flask.Flask(__name__)
     server = flask_socketio.SocketIO(app, async_mode=MODE, **settings()).server
     server.on("run", lambda *args: any(list(calls(server, *args))), namespace="/control")

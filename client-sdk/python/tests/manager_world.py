@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import functools
 import json
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -14,10 +16,13 @@ from typing import Any
 import aiohttp
 import redis
 import socketio
+from aiohttp import web
 
 from cluster import DEADLINE_S, claim_ports, until
+from roomcast.manager import AsyncRoomcastManager
 
 MODES = ("threading", "gevent", "asyncio")
+Options = dict[str, Any]
 Operation = tuple[str, dict[str, Any]]
 
 
@@ -34,7 +39,7 @@ class Peer:
         )
         self.io.on("*", self._on_event, namespace)
         self.io.on("connect", self._on_connect, namespace)
-        self.io.on("disconnect", self.disconnects.append, namespace)
+        self.io.on("disconnect", self._on_disconnect, namespace)
 
     @property
     def sid(self) -> str:
@@ -46,8 +51,17 @@ class Peer:
     async def run(self, *operations: Operation) -> None:
         await self.call("run", repr(operations))
 
+    async def end(self) -> None:
+        self.io.reconnection = False
+        # A polling client would wait for its pending request.
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(getattr(self.io, "shutdown", self.io.disconnect)(), 0.2)
+
     def _on_connect(self) -> None:
         self.connects += 1
+
+    def _on_disconnect(self, reason: str = "unknown before python-socketio 5.12") -> None:
+        self.disconnects.append(reason)
 
     def _on_event(self, *event: object) -> tuple[object, ...]:
         self.events.append(event)
@@ -65,11 +79,13 @@ async def received(peers: Iterable[Peer], *event: object) -> None:
 class World(contextlib.AsyncExitStack):
     """Ends everything that it has started."""
 
-    def server(self, mode: str, **options: object) -> str:
+    def server(self, mode: str, library: str | None = None, **options: object) -> str:
+        """`library` is a folder with another version of python-socketio."""
         with socket.create_server(("127.0.0.1", 0)) as listener:
             listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             script, descriptor = str(Path(__file__).with_name("manager_server.py")), listener.fileno()
-            self.spawn([sys.executable, script, mode, str(descriptor), json.dumps(options)], descriptor)
+            command = [sys.executable, script, mode, str(descriptor), json.dumps(options)]
+            self.spawn(command, descriptor, env={"PYTHONPATH": library} if library else {})
             return f"http://127.0.0.1:{listener.getsockname()[1]}"
 
     async def peer(
@@ -77,7 +93,7 @@ class World(contextlib.AsyncExitStack):
     ) -> Peer:
         peer = Peer(namespace, await self.enter_async_context(aiohttp.ClientSession()))
         peer.io.eio.request_timeout = DEADLINE_S
-        self.push_async_callback(self._end, peer)
+        self.push_async_callback(peer.end)
         await peer.io.connect(url, transports=[transport], wait_timeout=DEADLINE_S, **options)
         # A reconnect would give up after one second, and could then be counted twice.
         peer.io.connect = functools.partial(peer.io.connect, wait=False)
@@ -91,18 +107,47 @@ class World(contextlib.AsyncExitStack):
         return url
 
     def spawn(
-        self, command: list[str], *descriptors: int, stdout: int = subprocess.DEVNULL
+        self, command: list[str], *descriptors: int, env: Options | None = None
     ) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen(command, pass_fds=descriptors, stdout=stdout)
-        self.callback(self.enter_context(process).kill)
+        """The end of the world also kills the workers of the process."""
+        process = subprocess.Popen(
+            command,
+            pass_fds=descriptors,
+            stdout=subprocess.DEVNULL,
+            env=os.environ | (env or {}),
+            process_group=0,
+        )
+        self.callback(_kill_group, self.enter_context(process).pid)
         return process
 
-    @staticmethod
-    async def _end(peer: Peer) -> None:
-        peer.io.reconnection = False
-        # A polling client would wait for its pending request.
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(peer.io.shutdown(), 0.2)
+
+def _kill_group(pid: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
+
+
+async def listen(world: World, app: web.Application) -> str:
+    runner, listener = web.AppRunner(app, shutdown_timeout=0.1), socket.create_server(("127.0.0.1", 0))
+    await runner.setup()
+    world.push_async_callback(runner.cleanup)
+    await web.SockSite(runner, listener).start()
+    return f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+async def serve(world: World, options: Options, **connect: Any) -> tuple[Any, Peer]:
+    """Starts a server in this process, and a client of that server."""
+    # Like a production server, this process then has a handler for SIGTERM.
+    world.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, signal.default_int_handler))
+    server = socketio.AsyncServer(AsyncRoomcastManager(**options), async_mode="aiohttp", namespaces="*")
+    server.attach(app := web.Application())
+    world.callback(lambda: server.manager.thread.cancel())
+    return server, await world.peer(f"http://{await listen(world, app)}", **connect)
+
+
+async def send(options: Options, event: str, *values: object) -> None:
+    worker = AsyncRoomcastManager(**options, write_only=True)
+    for value in values:
+        await worker.emit(event, value, "/control")
 
 
 async def subscribed(url: str, servers: int) -> None:

@@ -14,6 +14,8 @@ class Proxy:
         """How many bytes the next connection receives before it is cut."""
         self.cut_at: bytes | None = None
         """Cuts one connection in place of the response that contains these bytes."""
+        self.delay_s = 0.0
+        """The delay of each read, in both directions."""
         self.connections = 0
         self._ports = itertools.cycle(ports)
         self._writers: list[asyncio.StreamWriter] = []
@@ -71,6 +73,8 @@ class Proxy:
                 if self.cut_at and self.cut_at in data:
                     self.cut_at = None
                     return
+                if self.delay_s:
+                    await asyncio.sleep(self.delay_s)
                 budget -= len(data)
                 writer.write(data)
                 await writer.drain()

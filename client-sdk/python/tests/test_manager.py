@@ -4,14 +4,10 @@ import asyncio
 import contextlib
 import json
 import signal
-import socket
-import subprocess
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 import socketio
@@ -19,19 +15,16 @@ import trustme
 from aiohttp import web
 
 from cluster import Cluster, running, until
-from manager_world import MODES, Peer, World, emit, received
+from manager_world import MODES, Options, World, emit, listen, received, send, serve
 from proxy import Proxy
 from roomcast import RoomcastError, Tls
-from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _asyncio, _base, _outbox
-
-Options = dict[str, Any]
+from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _base, _outbox
 
 # The parent forks while it has a backlog, and exits with one. Its children end as Celery's workers do.
 FORKS = """
 import sys
 if sys.argv[1] == "gevent":
     from gevent import monkey; monkey.patch_all()
-    import gevent, signal; own_handler = gevent.signal_handler(signal.SIGTERM, print)
 import json, os, signal, flask_socketio, roomcast.manager
 manager = roomcast.manager.RoomcastManager(**json.loads(sys.argv[2]))
 io = flask_socketio.SocketIO(message_queue=None, client_manager=manager, async_mode=sys.argv[1])
@@ -39,7 +32,9 @@ def count(name, numbers):
     for number in numbers:
         io.emit(name, number, namespace="/control")
 manager.initialize()
-assert callable(signal.getsignal(signal.SIGTERM)) == (sys.argv[1] != "gevent")
+assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+signal.signal(signal.SIGTERM, print)
+manager._requests.begin()
 count("parent", range(10))
 manager.flush()
 count("parent", range(10, 20))
@@ -47,79 +42,11 @@ children, host_id = [], manager.host_id
 for name in "ab":
     if not (pid := os.fork()):
         count(name, range(30))
-        os._exit(manager.host_id == host_id or signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        os._exit(manager.host_id == host_id)
     children.append(pid)
 assert not any(os.waitpid(pid, 0)[1] for pid in children)
 count("parent", range(20, 30))
 """
-
-# The server has a backlog at SIGTERM. Under Uvicorn, it also emits while it shuts down.
-TERMINATED = """
-import sys
-if (mode := sys.argv[1]) == "gevent":
-    from gevent import monkey; monkey.patch_all()
-import json, signal, time, socketio, roomcast.manager
-roomcast.manager._exit.SIGTERM_DELAY_MAX_S = 60
-options = json.loads(sys.argv[2])
-def terminate():
-    for _ in range(2):
-        signal.raise_signal(signal.SIGTERM)
-    print(flush=True)
-def app():
-    server = socketio.AsyncServer(roomcast.manager.AsyncRoomcastManager(**options), async_mode="asgi")
-    async def start():
-        server.manager.initialize()
-        for number in range(9):
-            await server.emit("n", number, namespace="/control")
-        terminate()
-    async def stop():
-        await server.emit("n", 9, namespace="/control")
-    return socketio.ASGIApp(server, on_startup=start, on_shutdown=stop)
-if mode == "uvicorn":
-    import uvicorn
-    uvicorn.run(app, factory=True, host="127.0.0.1", port=0, ws="none", log_level="error")
-else:
-    server = socketio.Server(roomcast.manager.RoomcastManager(**options), async_mode=mode)
-    server.manager.initialize()
-    for number in range(10):
-        server.emit("n", number, namespace="/control")
-    terminate()
-    for _ in range(600):
-        time.sleep(0.1)
-"""
-
-
-@pytest.fixture
-async def world() -> AsyncIterator[World]:
-    async with World() as opened:
-        yield opened
-
-
-@pytest.fixture
-def options(cluster: Cluster, namespace: str) -> Options:
-    return {"nodes": cluster.apis, "channel": namespace, "token": cluster.api_token}
-
-
-async def listen(world: World, app: web.Application) -> str:
-    runner, listener = web.AppRunner(app, shutdown_timeout=0.1), socket.create_server(("127.0.0.1", 0))
-    await runner.setup()
-    world.push_async_callback(runner.cleanup)
-    await web.SockSite(runner, listener).start()
-    return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
-async def serve(world: World, options: Options, **connect: Any) -> tuple[Any, Peer]:
-    """Starts a server in this process, and a client of that server."""
-    server = socketio.AsyncServer(AsyncRoomcastManager(**options), async_mode="aiohttp", namespaces="*")
-    server.attach(app := web.Application())
-    world.callback(lambda: server.manager.thread.cancel())
-    return server, await world.peer(f"http://{await listen(world, app)}", **connect)
-
-
-async def send(options: Options, event: str, *values: object) -> None:
-    worker = AsyncRoomcastManager(**options, write_only=True)
-    for value in values:
-        await worker.emit(event, value, "/control")
 
 
 async def test_each_mode_waits_at_the_start_and_reports_gaps(world: World, tmp_path: Path) -> None:
@@ -163,7 +90,7 @@ async def test_each_mode_waits_at_the_start_and_reports_gaps(world: World, tmp_p
 async def test_a_client_retries_until_its_server_can_read(
     world: World, options: Options, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(_asyncio, "CONNECT_WAIT_MAX_S", 0.1)
+    monkeypatch.setattr(_base, "CONNECT_WAIT_MAX_S", 0.1)
     tokens = ["outdated"]
     _, peer = await serve(world, options | {"token": lambda: tokens[-1]}, wait=False)
     await until(lambda: "a client must reconnect" in caplog.text and "unauthenticated" in caplog.text)
@@ -238,13 +165,11 @@ async def test_a_backlog_slows_emits_and_then_becomes_a_gap(
         await sender.emit("returns", "x" * 6000, namespace="/control")
         waiting = asyncio.create_task(sender.emit("waits", namespace="/control"))
         await received([local], "waits")
-        await sender.emit("local", "x" * 6000, local.sid, namespace="/control")
         await sender.emit("dropped", "x" * 6000, namespace="/control")
         assert not waiting.done()
     await waiting
     await until(lambda: remote.connects == 2)
     assert "'dropped' has not reached the other servers: backlog_full" in caplog.text
-    assert "'local'" not in caplog.text
 
 
 @pytest.mark.parametrize("mode", ["threading", "gevent"])
@@ -256,22 +181,6 @@ async def test_forks_and_exits_lose_nothing(world: World, options: Options, mode
     await received([peer], "the end")
     expected = [(name, number) for name in ("a", "b", "parent") for number in range(30)]
     assert sorted(peer.events[:-1], key=lambda event: event[0]) == expected
-
-
-@pytest.mark.parametrize("mode", ["threading", "gevent", "uvicorn"])
-async def test_sigterm_loses_nothing(world: World, cluster: Cluster, options: Options, mode: str) -> None:
-    _, peer = await serve(world, options)
-    proxy = await world.enter_async_context(Proxy(cluster.api_ports))
-    command = [sys.executable, "-c", TERMINATED, mode, json.dumps(options | {"nodes": proxy.address})]
-    with proxy.offline():
-        process = world.spawn(command, stdout=subprocess.PIPE)
-        assert process.stdout
-        await asyncio.to_thread(process.stdout.readline)
-    await until(lambda: process.poll() is not None)
-    assert process.returncode == -signal.SIGTERM
-    await send(options, "n", 10)
-    await received([peer], "n", 10)
-    assert peer.events == [("n", number) for number in range(11)]
 
 
 async def test_a_token_that_one_node_rejects_is_tried_on_the_next(options: Options) -> None:
@@ -288,6 +197,15 @@ async def test_a_closed_namespace_delays_messages(world: World, cluster: Cluster
         await server.manager.flush()
     await cluster.post("/v1/open-namespaces", namespaces=namespaces)
     await received([peer], "n")
+
+
+async def test_a_room_with_the_name_of_a_socket_has_members_on_other_servers(
+    world: World, options: Options
+) -> None:
+    (server, host), (other, guest) = [await serve(world, options) for _ in range(2)]
+    await other.enter_room(guest.sid, host.sid, "/control")
+    await server.emit("move", to=host.sid, namespace="/control")
+    await received([host, guest], "move")
 
 
 async def test_an_acknowledgement_can_have_bytes(world: World, options: Options) -> None:

@@ -1,7 +1,8 @@
 """Runs random programs on servers with `RedisManager` and with `RoomcastManager`, and compares the clients.
 
 Each side has one server per concurrency mode, and two write-only managers. Only Roomcast's side has faults.
-`SEEDS` is the number of programs, and `SEED` is the first one.
+`SEEDS` is the number of programs, and `SEED` is the first one. `LIBRARIES` lists folders with other versions
+of python-socketio, one for each of Roomcast's servers.
 """
 
 import asyncio
@@ -20,6 +21,7 @@ from proxy import Proxy
 from roomcast.manager import AsyncRoomcastManager, RoomcastManager
 
 FIRST_SEED, SEEDS = int(os.environ.get("SEED", "0")), int(os.environ.get("SEEDS", "3"))
+LIBRARIES = os.environ.get("LIBRARIES", "").split() or [""] * len(MODES)
 STEPS = 25
 NAMESPACES = ("/", "/other")
 ROOMS = ("a", "b", "зал", 7)
@@ -153,7 +155,7 @@ async def test_clients_see_the_same_as_with_redis(cluster: Cluster, namespace: s
         )
         options: dict[str, Any] = {"nodes": proxy.address, "channel": namespace, "token": cluster.api_token}
         tested = Side(
-            [world.server(mode, **options) for mode in MODES],
+            [world.server(*each, **options) for each in zip(MODES, LIBRARIES, strict=True)],
             RoomcastManager(**options, write_only=True),
             AsyncRoomcastManager(cluster.apis, namespace, token=cluster.api_token, write_only=True),
         )

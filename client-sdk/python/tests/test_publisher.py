@@ -1,6 +1,7 @@
 """The publisher's retries, credentials and errors."""
 
 import asyncio
+import math
 import os
 import pickle
 import ssl
@@ -135,6 +136,18 @@ async def test_text_is_sent_as_utf_8(cluster: Cluster, namespace: str, publisher
         await publisher.publish("room", "n", text)
         await client.publish("room", "n", [text])
         await client.expect(text, [text])
+
+
+async def test_numbers_that_json_lacks_become_null(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher
+) -> None:
+    text = 'NaN \\", -Infinity'
+    sent, expected = [math.nan, text, {"NaN": math.inf}, -math.inf], [None, text, {"NaN": None}, None]
+    async with Listener(cluster, namespace) as client:
+        await client.join("room")
+        await publisher.publish("room", "n", sent)
+        await client.publish("room", "n", sent)
+        await client.expect(expected, expected)
 
 
 def test_permanent_failures_are_raised(cluster: Cluster, namespace: str) -> None:

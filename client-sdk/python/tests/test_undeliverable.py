@@ -8,7 +8,7 @@ import pytest
 from cluster import Cluster, until
 from listener import Listener
 from roomcast import AsyncPublisher, Gap
-from roomcast.client import _connection
+from roomcast.client import _socket
 
 NOTICES = ["session", "disconnect", "reconnect", "gap", "left", "token_expiring"]
 NAMES = ["n", "__disconnect_final", *(f"roomcast:{name}" for name in NOTICES)]
@@ -52,7 +52,7 @@ async def test_an_event_beyond_a_limit_of_the_client_is_a_gap(
     monkeypatch: pytest.MonkeyPatch,
     subscriber: str | None,
 ) -> None:
-    monkeypatch.setattr(_connection, "MESSAGE_BYTES_MAX", 10_000)
+    monkeypatch.setattr(_socket, "MESSAGE_BYTES_MAX", 10_000)
     async with Listener(cluster, namespace, subscriber=subscriber) as client:
         await client.join("room")
         client.gaps.clear()

@@ -20,7 +20,7 @@ from typing import Any
 from . import _http
 from ._grpc import Endpoints
 from ._proto import api_pb2 as api
-from ._results import Published, RoomcastError
+from ._results import Published
 
 CONNECTIONS_MAX = 20
 """Further publishes wait in their greenlets."""
@@ -72,9 +72,7 @@ class Pool:
                 error, TimeoutError | ConnectionRefusedError
             ):
                 raise NoHttp(error) from error
-            if isinstance(error, RoomcastError):
-                raise
-            raise RoomcastError("unknown_outcome", f"{type(error).__name__}: {error}") from error
+            raise _http.failure("unknown_outcome", error) from None
         self._serving_http.add(node)
         return published
 

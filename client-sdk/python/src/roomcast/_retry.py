@@ -9,6 +9,8 @@ from ._results import PublishError, RoomcastError
 
 OUTCOME_UNKNOWN = frozenset({"unknown_outcome", "timeout"})
 TEMPORARY = OUTCOME_UNKNOWN | {"unavailable", "overloaded", "rate_limited"}
+MEMORY_FULL = "memory_full"
+"""This reason of `overloaded` lasts until events expire, so a retry would only block the caller."""
 
 DELAY_MIN_S = 0.05
 DELAY_MAX_S = 2.0
@@ -19,7 +21,13 @@ def publish_error(last: RoomcastError, key: str, *, may_be_applied: bool) -> Pub
     code, message = last.code, last.message
     if may_be_applied and code != "unknown_outcome":
         code, message = "unknown_outcome", f"the last attempt failed with {code}: {message}"
-    return PublishError(code, message, key, retry_after=last.retry_after)
+    return PublishError(code, message, key, retry_after=last.retry_after, reason=last.reason)
+
+
+def from_node(node: str, error: RoomcastError) -> RoomcastError:
+    """Returns a public error that names the node."""
+    message = f"{node}: {error.message}"
+    return RoomcastError(error.code, message, retry_after=error.retry_after, reason=error.reason)
 
 
 def seconds(value: object, *, per_second: int = 1000) -> float | None:

@@ -12,7 +12,7 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import grpc
 
-from . import _checks, _green, _payload, _retry
+from . import _checks, _green, _outage, _payload, _retry
 from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import api_pb2 as api
 from ._results import Published, PublishError, RoomcastError
@@ -38,26 +38,50 @@ ALL: Final = _Target.ALL
 class _Attempts:
     """The retry state of one publish."""
 
-    def __init__(self, request: api.PublishRequest, timeout: float, attempt_timeout: float) -> None:
+    def __init__(
+        self, request: api.PublishRequest, endpoints: Endpoints, timeout: float | None, attempt_timeout: float
+    ) -> None:
         self.request = request
         self._key = request.key
         if request.ByteSize() > MESSAGE_BYTES_MAX:
             raise PublishError("too_large", f"the request exceeds {MESSAGE_BYTES_MAX} bytes", self._key)
-        self._deadline = time.monotonic() + timeout
+        self._failures = _outage.Failures(len(endpoints.nodes), timeout)
+        self._breaker = _outage.Breaker() if timeout else _outage.breaker((*endpoints.nodes, endpoints.tls))
         self._attempt_timeout = attempt_timeout
         self._delays = _retry.delays()
+        self._started_at = time.monotonic()
         self.may_be_applied = False
+        try:
+            self._is_probe = self._breaker.admit()
+        except RoomcastError as error:
+            raise _retry.publish_error(error, self._key, may_be_applied=False) from None
 
     def timeout(self) -> float:
-        return min(self._attempt_timeout, self._deadline - time.monotonic())
+        return min(self._attempt_timeout, self._failures.deadline - time.monotonic())
+
+    def succeeded(self, published: Published) -> Published:
+        self._breaker.responded()
+        return published
 
     def delay_after(self, node: str, error: RoomcastError) -> float:
         """Returns the delay before the next attempt, or raises the final error."""
+        failures, now = self._failures, time.monotonic()
+        failures.add(error)
         self.may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
-        delay = _retry.pause(next(self._delays), error.retry_after)
-        if error.code in _retry.TEMPORARY and time.monotonic() + delay < self._deadline:
+        if not _outage.is_sign(error):
+            self._breaker.responded()
+            self._is_probe = False
+        if self._is_probe:
+            delay = 0.0
+            retries = not failures.has_tried_all and now < self._started_at + self._attempt_timeout
+        else:
+            delay = _retry.pause(next(self._delays), error.retry_after)
+            retries = not failures.is_hopeless
+        if retries and error.code in _retry.TEMPORARY and now + delay < failures.deadline:
             return delay
-        last = RoomcastError(error.code, f"{node}: {error.message}", retry_after=error.retry_after)
+        if _outage.is_sign(error):
+            self._breaker.failed(error, self._started_at, self._attempt_timeout)
+        last = _retry.from_node(node, error)
         raise _retry.publish_error(last, self._key, may_be_applied=self.may_be_applied) from None
 
     def raise_if_uncertain(self, cause: Exception) -> None:
@@ -70,7 +94,10 @@ class _Attempts:
 def _from_grpc(error: Any) -> RoomcastError:
     metadata = dict(tuple(error.trailing_metadata() or ()))
     code = metadata.get("roomcast-code") or _CODES.get(error.code(), "unknown_outcome")
-    return RoomcastError(code, error.details(), retry_after=_retry.grpc_retry_after(error))
+    is_unreachable = "roomcast-code" not in metadata and error.code() != grpc.StatusCode.DEADLINE_EXCEEDED
+    kind = _outage.Unreachable if is_unreachable else RoomcastError
+    retry_after, reason = _retry.grpc_retry_after(error), metadata.get("roomcast-reason")
+    return kind(code, error.details(), retry_after=retry_after, reason=reason)
 
 
 class _Base(Generic[_Channel]):
@@ -81,7 +108,7 @@ class _Base(Generic[_Channel]):
         namespace: str = "/",
         token: ApiToken = None,
         tls: Tls | None = None,
-        timeout: float = 30,
+        timeout: float | None = None,
         attempt_timeout: float = 5,
     ) -> None:
         """Connects at the first publish. `timeout` must be shorter than the cluster's `key_window`.
@@ -92,11 +119,14 @@ class _Base(Generic[_Channel]):
           `publish` raises the error, with `retry_after`.
         - `attempt_timeout`: the seconds to wait for one node.
 
+        Without a `timeout`, a publish fails after 15 seconds, after 2 seconds if no node accepts a
+        connection, and at once if the namespace is full. Further publishes in an outage are not retried.
+
         To publish to the whole namespace, pass `roomcast.ALL` as the rooms.
         """
         self._endpoints = Endpoints(nodes, token, tls)
         self._namespace = _checks.namespace(namespace)
-        self._timeout = _checks.positive("timeout", timeout)
+        self._timeout = _outage.checked_timeout(timeout)
         self._attempt_timeout = _checks.positive("attempt_timeout", attempt_timeout)
         self._node = random.choice(self._endpoints.nodes)
         self._channels_by_process: dict[int, dict[str, _Channel]] = {}
@@ -124,7 +154,7 @@ class _Base(Generic[_Channel]):
             event=api.Event(name=event, **_payload.encode(args)),
             key=uuid.uuid4().hex if key is None else key,
         )
-        return _Attempts(request, self._timeout, self._attempt_timeout)
+        return _Attempts(request, self._endpoints, self._timeout, self._attempt_timeout)
 
     def _rotate(self, failed: str) -> None:
         nodes = self._endpoints.nodes
@@ -160,7 +190,9 @@ class Publisher(_Base[grpc.Channel]):
                     node = self._node
                     if pool and node in pool.nodes:
                         try:
-                            return pool.publish(node, attempts.request, attempts.timeout())
+                            return attempts.succeeded(
+                                pool.publish(node, attempts.request, attempts.timeout())
+                            )
                         except _green.NoHttp as failure:
                             attempts.may_be_applied |= failure.may_be_applied
                     return self.__over_grpc(node, attempts)
@@ -183,7 +215,7 @@ class Publisher(_Base[grpc.Channel]):
             response = self._call(channel, attempts)
         except grpc.RpcError as error:
             raise _from_grpc(error) from None
-        return Published(response.offset, response.duplicate)
+        return attempts.succeeded(Published(response.offset, response.duplicate))
 
     def close(self) -> None:
         """Closes the connections. A later publish opens them again."""
@@ -217,7 +249,7 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
             channel = channels.get(node) or channels.setdefault(node, self._endpoints.async_channel(node))
             try:
                 response = await self._call(channel, attempts)
-                return Published(response.offset, response.duplicate)
+                return attempts.succeeded(Published(response.offset, response.duplicate))
             except grpc.RpcError as error:
                 self._rotate(node)
                 await asyncio.sleep(attempts.delay_after(node, _from_grpc(error)))

@@ -75,7 +75,8 @@ class Operations:
             except Failed as error:
                 may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
                 delay = _retry.pause(next(delays), error.retry_after)
-                can_retry = error.code in _retry.TEMPORARY and (is_idempotent or not may_be_applied)
+                is_temporary = error.code in _retry.TEMPORARY and not error.is_memory_full
+                can_retry = is_temporary and (is_idempotent or not may_be_applied)
                 if not (can_retry and self._link.is_active and time.monotonic() + delay < deadline):
                     error.code = "unknown_outcome" if may_be_applied else error.code
                     raise
@@ -97,7 +98,9 @@ class Operations:
             del stream.results[number]
         if result.HasField("error"):
             retry_after = result.error.retry_after_ms / 1000 or None
-            raise Failed(result.error.code, result.error.message, retry_after=retry_after)
+            failure = Failed(result.error.code, result.error.message, retry_after=retry_after)
+            failure.is_memory_full = result.error.reason == _retry.MEMORY_FULL
+            raise failure
         return result.done
 
 

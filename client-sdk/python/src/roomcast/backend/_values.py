@@ -24,6 +24,8 @@ class Refused(Exception):
 class Failed(Refused):
     """A failure that is not the application's decision, and is therefore never final for a client."""
 
+    is_memory_full = False
+
 
 class Joined(TypedDict):
     """The result of a join, in the form of the built-in handler's acknowledgement."""

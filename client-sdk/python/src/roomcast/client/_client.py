@@ -13,12 +13,13 @@ from urllib.parse import urlsplit
 from .. import _checks, _retry
 from .._callbacks import T
 from .._results import Disconnected, Published, PublishError, RoomcastError
-from ._connection import Connection, Transport
+from ._connection import Connection
 from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset, without_boundary
 from ._rooms import Rooms, RoomToken
 from ._session import Session, Token
+from ._socket import Transport
 from ._store import Store
 
 _RESERVED_AUTH = frozenset({"ack", "meta", "offset", "pid", "recovery", "subscriber"})

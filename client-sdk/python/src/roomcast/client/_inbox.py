@@ -119,7 +119,7 @@ class Inbox:
     async def _let_connection_read(self, step_s: float) -> None:
         """Gives the connection as much time as the last step, which may have blocked the event loop.
 
-        Reading one packet takes several iterations of the loop. With a blocking step in each iteration,
+        Reading from the socket takes several iterations of the loop. With a blocking step in each iteration,
         acknowledgements and heartbeats would wait until the whole backlog is handled.
         """
         await asyncio.sleep(0)

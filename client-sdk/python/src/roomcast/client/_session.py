@@ -14,11 +14,12 @@ from typing import Any
 from .. import _retry
 from .._callbacks import resolve
 from .._results import Disconnected, RoomcastError
-from ._connection import Connection, Transport
+from ._connection import Connection
 from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import epoch_of, is_offset
 from ._rooms import Rooms
+from ._socket import Transport
 from ._user import User
 
 CONNECT_TIMEOUT_S = 10

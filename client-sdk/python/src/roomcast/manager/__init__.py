@@ -5,8 +5,8 @@
 - `_outbox`: publishes the messages of one process, in order.
 - `_follower`: reads the messages of the other processes.
 - `_chunks`: the format of the channel's events.
-- `_flask`: finds the channel that Flask-SocketIO was given.
-- `_exit`: stores the queued messages before the process ends.
+- `_library`: the private APIs of python-socketio and Flask-SocketIO, in all supported versions.
+- `_exit`: decides whether a process may queue messages, and stores them before it exits.
 - `_connection`: a connection to the API port that fails over between nodes.
 """
 

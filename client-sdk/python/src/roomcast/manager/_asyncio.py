@@ -5,14 +5,15 @@ import contextlib
 import os
 import threading
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Any
 
-from socketio.async_pubsub_manager import AsyncPubSubManager
-
-from . import _exit
-from ._base import CONNECT_WAIT_MAX_S, Base, Message
+from .._results import RoomcastError
+from . import _library
+from ._base import Base
 from ._chunks import MessagesLost
 from ._follower import Batch
+from ._library import AsyncPubSubManager, Message
 
 READ_AHEAD_BATCHES_MAX = 2
 """Further messages wait in the cluster until the event loop has caught up."""
@@ -28,22 +29,59 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
 
     def initialize(self) -> None:
         if not self.write_only and (pid := os.getpid()) not in self._listening:
-            _exit.defer_sigterm()
             super().initialize()
             self._listening[pid] = asyncio.Event()
-            self.thread.add_done_callback(lambda _: self._listening.pop(pid))
+            _library.reader(self).add_done_callback(lambda _: self._listening.pop(pid))
+
+    async def emit(
+        self,
+        event: str,
+        data: Any,
+        namespace: str | None = None,
+        room: Any = None,
+        skip_sid: Any = None,
+        callback: Any = None,
+        to: Any = None,
+        **options: Any,
+    ) -> Any:
+        """Early versions of python-socketio 5.11 ignore `to`, and would send the event to every client."""
+        return await super().emit(event, data, namespace, to or room, skip_sid, callback, **options)
 
     async def pre_connect(self, eio_sid: str, namespace: str) -> Any:
+        return await super().pre_connect(eio_sid, namespace) if await self._admits(eio_sid) else None
+
+    async def connect(self, sid: str, namespace: str) -> Any:
+        is_admitted = _library.HAS_PRE_CONNECT or await self._admits(sid)
+        return await super().connect(sid, namespace) if is_admitted else None
+
+    async def _admits(self, eio_sid: str) -> bool:
         """Admits a client only after this process has started to read the channel."""
         self.initialize()
         if not self.write_only:
-            try:
-                async with asyncio.timeout(CONNECT_WAIT_MAX_S):
-                    await self._listening[os.getpid()].wait()
-            except TimeoutError:
+            listening, waits = self._listening[os.getpid()], self._admission_waits()
+            while not listening.is_set() and (seconds := next(waits, None)):
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(listening.wait(), seconds)
+            if not listening.is_set():
                 self._log_not_listening()
-                await self._close_transport(eio_sid)
-        return await super().pre_connect(eio_sid, namespace) if eio_sid in self.server.environ else None
+                await _library.close_async_transport(self.server, eio_sid)
+        return _library.is_open(self.server, eio_sid)
+
+    def _tracked(self, handle_request: Any) -> Any:
+        async def handle(*args: object, **options: object) -> Any:
+            requests = self._requests
+            request = requests.begin()
+            try:
+                return await handle_request(*args, **options)
+            finally:
+                # ASGI has already sent the response, so its wait delays no client.
+                is_patient = self.server.async_mode == "asgi" and not self._outbox.is_down
+                if requests.end(request) and (stored := self._outbox.flush(is_patient=is_patient)):
+                    # The outbox logs a failure.
+                    with contextlib.suppress(RoomcastError):
+                        await asyncio.wrap_future(stored)
+
+        return handle
 
     async def _publish(self, data: Message) -> None:
         with self._reporting(data):
@@ -69,7 +107,8 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
             while True:
                 batch = await batches.get()
                 if isinstance(batch, MessagesLost):
-                    await asyncio.gather(*map(self._close_transport, self.server.eio.sockets))
+                    close = partial(_library.close_async_transport, self.server)
+                    await asyncio.gather(*map(close, _library.transports(self.server)))
                 else:
                     self._listening[os.getpid()].set()
                     for message in self._decode(batch):
@@ -78,10 +117,3 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
         finally:
             follower.stop()
             slots.release()
-
-    async def _close_transport(self, eio_sid: str) -> None:
-        """Unlike after a disconnect, the client reconnects automatically."""
-        if socket := self.server.eio.sockets.get(eio_sid):
-            await socket.close(wait=False, abort=True, reason=self.server.reason.TRANSPORT_ERROR)
-            # This ends the WebSocket or the pending poll.
-            socket.queue.put_nowait(None)

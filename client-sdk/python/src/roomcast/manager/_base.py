@@ -1,33 +1,33 @@
 """The options of both managers, their state in each process, and the encoding of a message."""
 
-import base64
 import contextlib
 import logging
 import os
 import re
+import time
 import warnings
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
 from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
-from socketio.base_manager import BaseManager
-from socketio.packet import Packet
-
-from .. import _checks
+from .. import _outage
 from .._grpc import ApiToken, Endpoints, Tls
 from .._results import RoomcastError
-from . import _exit, _flask
+from . import _library
 from ._connection import Channel
+from ._exit import OpenRequests
 from ._follower import Follower
+from ._library import BaseManager, Message
 from ._outbox import Outbox
 
 MESSAGE_BYTES_MAX = 32 << 20
 """A larger message reaches only the clients of its own server."""
 CONNECT_WAIT_MAX_S = 10
 """How long a client waits for its server to start reading. Its transport is then closed, so it retries."""
+CONNECT_POLL_S = 0.1
+"""How often a waiting client checks whether the cluster has become unreachable."""
 
-Message = dict[str, Any]
 _Event = TypeVar("_Event")
 
 
@@ -51,13 +51,15 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         *,
         token: ApiToken = None,
         tls: Tls | None = None,
-        timeout: float = 30,
+        timeout: float | None = None,
     ) -> None:
         """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
 
         The default `channel` is the one that Flask-SocketIO was given, or else `socketio`.
 
-        After attempts have failed for `timeout` seconds, callers stop waiting for the cluster.
+        After attempts have failed for `timeout` seconds, no caller waits for the cluster until it is back.
+        Without a `timeout`, that takes 15 seconds, 2 seconds if no node accepts a connection, and no time
+        if the channel is full.
 
         `nodes` has the `HOST:PORT` of API ports. A load balancer must forward TCP or HTTP/1.1, and proxy
         variables are ignored. `token` and `tls` are those of `Publisher`. A rejected token or a closed
@@ -66,21 +68,33 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         Each server process holds one `follow` stream. A node allows 256 streams per channel, or 48 for a
         token that is limited to the channel's namespace.
         """
+        _library.check_managers()
         self._has_own_channel = channel is not None
         channel = "socketio" if channel is None else channel
-        timeout = _checks.positive("timeout", timeout)
+        timeout = _outage.checked_timeout(timeout)
         self._channel = Channel(Endpoints(nodes, token, tls), _namespace(channel), timeout)
         # The keys are process IDs, because a forked process must not use its parent's state.
         self._outboxes: dict[int, Outbox] = {}
         self._listening: dict[int, _Event] = {}
-        super().__init__(channel=channel, write_only=write_only, logger=logger, json=json)
-        if not write_only:
-            _exit.defer_sigterm()
+        self._requests_by_process: dict[int, OpenRequests] = {}
+        super().__init__(channel=channel, write_only=write_only, logger=logger)
+        if json is not None:
+            self.json = json
 
     def set_server(self, server: Any) -> None:
-        """Adopts Flask-SocketIO's channel, because applications would otherwise share the default."""
+        _library.check_server(server)
         super().set_server(server)
-        channel = _flask.configured_channel()
+        if not self.write_only:
+            _library.wrap_requests(server, self._tracked)
+        self._adopt_flask_channel()
+
+    def _tracked(self, handle_request: Any) -> Any:
+        """Returns a request handler that counts its calls, and flushes at the end of the last one."""
+        raise NotImplementedError
+
+    def _adopt_flask_channel(self) -> None:
+        """Applications would otherwise share the default channel."""
+        channel = _library.flask_channel(is_required=not self._has_own_channel)
         if channel is None or channel == self.channel:
             return
         advice = f"move channel={channel!r} from SocketIO to every RoomcastManager of this application"
@@ -106,20 +120,29 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         pid, outboxes = os.getpid(), self._outboxes
         return outboxes.get(pid) or outboxes.setdefault(pid, Outbox(self._channel, self._get_logger()))
 
+    @property
+    def _requests(self) -> OpenRequests:
+        pid, requests = os.getpid(), self._requests_by_process
+        return requests.get(pid) or requests.setdefault(pid, OpenRequests())
+
     def _follower(self) -> Follower:
         return Follower(self._channel, self._get_logger(), self._outbox)
 
     def _send(self, message: Message) -> Future[str] | None:
         """Queues a message. Returns a future if the caller must wait until the message is stored."""
-        is_server, room, outbox = os.getpid() in self._listening, message.get("room"), self._outbox
-        is_to_local_client = isinstance(room, str) and self.is_sid_room(message["namespace"], room)
-        if is_server and message["method"] == "emit" and is_to_local_client:
-            return None
-        # A worker always waits, because Celery and multiprocessing end it without its exit handlers.
-        watch = self.write_only or (not outbox.is_down and (not is_server or outbox.is_congested))
-        stored = outbox.put(self._encode(message), watch=watch)
-        # This check comes last, because a signal can arrive at any time.
-        return stored or (outbox.flush() if _exit.has_begun() and not outbox.is_down else None)
+        outbox = self._outbox
+        is_congested = outbox.is_congested
+        outbox.put(self._encode(message))
+        # This check follows the put, because the last request can end at any time.
+        if not self._requests.will_flush:
+            return outbox.flush()
+        return outbox.flush() if is_congested and not outbox.is_stalled else None
+
+    def _admission_waits(self) -> Iterator[float]:
+        """The times for which a new client waits for its server to start reading. It may hold a thread."""
+        deadline = time.monotonic() + CONNECT_WAIT_MAX_S
+        while not self._outbox.is_stalled and time.monotonic() < deadline:
+            yield CONNECT_POLL_S
 
     @contextlib.contextmanager
     def _reporting(self, message: Message) -> Iterator[None]:
@@ -134,12 +157,7 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
 
     def _encode(self, message: Message) -> bytes:
         try:
-            if message["method"] == "callback":
-                # python-socketio encodes the bytes of an emit, but not those of an acknowledgement.
-                args, attachments = Packet.deconstruct_binary(list(message["args"]))
-                encoded = [base64.b64encode(each).decode() for each in attachments]
-                message = {**message, "args": args, "attachments": encoded}
-            text: str | bytes = self.json.dumps(message)
+            text: str | bytes = _library.json_module(self).dumps(_library.to_wire(message))
         except (TypeError, ValueError, RecursionError) as error:
             raise RoomcastError("invalid", f"the message cannot be encoded as JSON: {error}") from error
         line = text.encode(errors="surrogatepass") if isinstance(text, str) else text
@@ -152,9 +170,8 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
     def _decode(self, lines: list[bytes]) -> Iterator[Message]:
         for line in lines:
             try:
-                message = self.json.loads(line.decode(errors="surrogatepass"))
-                if attachments := [base64.b64decode(each) for each in message.get("attachments", ())]:
-                    message["args"] = Packet.reconstruct_binary(message["args"], attachments)
+                text = line.decode(errors="surrogatepass")
+                message = _library.from_wire(_library.json_module(self).loads(text))
             except Exception:  # noqa: BLE001 - the application chooses the JSON module
                 self._get_logger().exception("roomcast: a message of another process cannot be decoded")
             else:

@@ -1,5 +1,6 @@
 """The manager for threads, gevent and eventlet."""
 
+import contextlib
 import importlib
 import os
 import threading
@@ -7,11 +8,11 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from socketio import PubSubManager
-
-from . import _exit
-from ._base import CONNECT_WAIT_MAX_S, Base, Message
+from .._results import RoomcastError
+from . import _library
+from ._base import Base
 from ._chunks import MessagesLost
+from ._library import Message, PubSubManager
 
 
 class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[misc]
@@ -26,16 +27,51 @@ class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[mis
         _require_monkey_patching(self.server.async_mode)
         listening = threading.Event()
         if not self.write_only and self._listening.setdefault(os.getpid(), listening) is listening:
-            _exit.defer_sigterm()
             super().initialize()
 
+    def emit(
+        self,
+        event: str,
+        data: Any,
+        namespace: str | None = None,
+        room: Any = None,
+        skip_sid: Any = None,
+        callback: Any = None,
+        to: Any = None,
+        **options: Any,
+    ) -> Any:
+        """Early versions of python-socketio 5.11 ignore `to`, and would send the event to every client."""
+        return super().emit(event, data, namespace, to or room, skip_sid, callback, **options)
+
     def pre_connect(self, eio_sid: str, namespace: str) -> Any:
+        return super().pre_connect(eio_sid, namespace) if self._admits(eio_sid) else None
+
+    def connect(self, sid: str, namespace: str) -> Any:
+        return super().connect(sid, namespace) if _library.HAS_PRE_CONNECT or self._admits(sid) else None
+
+    def _admits(self, eio_sid: str) -> bool:
         """Admits a client only after this process has started to read the channel."""
         self.initialize()
-        if not self.write_only and not self._listening[os.getpid()].wait(CONNECT_WAIT_MAX_S):
-            self._log_not_listening()
-            self._close_transport(eio_sid)
-        return super().pre_connect(eio_sid, namespace) if eio_sid in self.server.environ else None
+        if not self.write_only:
+            listening = self._listening[os.getpid()]
+            if not (listening.is_set() or any(map(listening.wait, self._admission_waits()))):
+                self._log_not_listening()
+                _library.close_transport(self.server, eio_sid)
+        return _library.is_open(self.server, eio_sid)
+
+    def _tracked(self, handle_request: Any) -> Any:
+        def handle(*args: object, **options: object) -> Any:
+            requests = self._requests
+            request = requests.begin()
+            try:
+                return handle_request(*args, **options)
+            finally:
+                # The outbox logs a failure.
+                with contextlib.suppress(RoomcastError):
+                    if requests.end(request):
+                        self.flush()
+
+        return handle
 
     def _publish(self, data: Message) -> None:
         with self._reporting(data):
@@ -48,18 +84,13 @@ class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[mis
         listening = self._listening[os.getpid()]
         for batch in self._follower().batches():
             if isinstance(batch, MessagesLost):
-                for eio_sid in list(self.server.eio.sockets):
-                    self._close_transport(eio_sid)
+                for eio_sid in _library.transports(self.server):
+                    _library.close_transport(self.server, eio_sid)
             else:
                 listening.set()
                 yield from self._decode(batch)
             # A socket with pending data does not switch greenlets.
             time.sleep(0)
-
-    def _close_transport(self, eio_sid: str) -> None:
-        """Unlike after a disconnect, the client reconnects automatically."""
-        if socket := self.server.eio.sockets.get(eio_sid):
-            socket.close(wait=False, abort=True, reason=self.server.reason.TRANSPORT_ERROR)
 
 
 def _require_monkey_patching(async_mode: str) -> None:

@@ -10,7 +10,7 @@ import time
 import weakref
 from dataclasses import dataclass
 
-from .. import _http, _retry
+from .. import _http, _outage, _retry
 from .._grpc import Endpoints
 from .._results import RoomcastError
 
@@ -25,7 +25,7 @@ class Channel:
 
     endpoints: Endpoints
     namespace: str
-    timeout: float
+    timeout: float | None
 
     def __post_init__(self) -> None:
         for node in self.endpoints.nodes:
@@ -39,17 +39,18 @@ class Connection:
     def __init__(self, channel: Channel, logger: logging.Logger, purpose: str) -> None:
         self.stopped = False
         """Ends the loop that uses this connection."""
+        self.stall: RoomcastError | None = None
+        """The last failure, if the application's calls must not wait for the cluster."""
         self.is_down = False
-        """Whether the cluster rejects this process, or attempts have failed for the channel's `timeout`."""
+        """Whether even an exit must not wait: the cluster rejects this process, or the timeout has passed."""
         self._channel = channel
         self._logger = logger
         self._purpose = purpose
         self._nodes = random.sample(channel.endpoints.nodes, len(channel.endpoints.nodes))
         self._http: http.client.HTTPConnection | None = None
         self._socket: socket.socket | None = None
-        self._failures = 0
+        self._failures: _outage.Failures | None = None
         self._used_at = self._next_error_at = 0.0
-        self._failing_since: float | None = None
         self._delays = _retry.delays()
         _CONNECTIONS.add(self)
 
@@ -71,26 +72,27 @@ class Connection:
         return _http.response(self._http)
 
     def succeeded(self) -> None:
-        self._failures = 0
-        if self._failing_since is not None:
+        if self._failures:
             self._logger.info("roomcast: %s %s works again", self._purpose, self._channel.namespace)
-            self._failing_since, self.is_down, self._delays = None, False, _retry.delays()
+            self._failures, self.stall, self.is_down, self._delays = None, None, False, _retry.delays()
 
     def failed(self, cause: Exception) -> RoomcastError:
         """Logs a failure, and selects the next node. The next request opens a new connection."""
-        if not isinstance(cause, RoomcastError):
-            cause = RoomcastError("unavailable", f"{type(cause).__name__}: {cause}")
-        error = RoomcastError(cause.code, f"{self._nodes[0]}: {cause.message}", retry_after=cause.retry_after)
+        cause = _http.failure("unavailable", cause)
+        error = _retry.from_node(self._nodes[0], cause)
         self.close()
         self._nodes.append(self._nodes.pop(0))
         now, level = time.monotonic(), logging.DEBUG
-        if self._failing_since is None:
-            self._failing_since, level = now, logging.WARNING
-        self._failures += 1
+        if not (failures := self._failures):
+            failures = self._failures = _outage.Failures(len(self._nodes), self._channel.timeout)
+            failures.deadline -= min(now - self._used_at, SILENCE_MAX_S)
+            level = logging.WARNING
+        failures.add(cause)
         # One node's rejection is not final, because the nodes reload a token file at different times.
-        is_rejected = error.code not in _retry.TEMPORARY and self._failures >= len(self._nodes)
-        self.is_down = is_rejected or now - self._failing_since >= self._channel.timeout
-        if self.is_down and now >= self._next_error_at:
+        is_rejected = error.code not in _retry.TEMPORARY and failures.has_tried_all
+        self.is_down = is_rejected or now >= failures.deadline
+        self.stall = error if self.is_down or failures.is_hopeless else None
+        if self.stall and now >= self._next_error_at:
             self._next_error_at, level = now + ERROR_LOG_INTERVAL_S, logging.ERROR
         if not self.stopped:
             text = "roomcast: %s %s failed and is retried: %s"

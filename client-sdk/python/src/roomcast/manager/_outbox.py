@@ -5,8 +5,10 @@ import logging
 import os
 import secrets
 import threading
+import time
 from collections import deque
 from concurrent.futures import Future
+from typing import NamedTuple
 
 from .._http import RESPONSE_BYTES_MAX
 from .._results import RoomcastError
@@ -17,11 +19,20 @@ CHUNK_BYTES_MAX = 256 << 10
 """Halved until the nodes accept a chunk. The minimum fits the lowest `event_bytes_max`."""
 CHUNK_BYTES_MIN = 256
 BACKPRESSURE_BYTES = 4 << 20
-"""Above this backlog, an emit waits for the cluster, unless the cluster is down."""
+"""Above this backlog, an emit waits for the cluster, unless the outbox is stalled."""
 BACKLOG_BYTES_MAX = 128 << 20
 """A message that does not fit is dropped, and the other processes see a gap."""
+DELAY_REPORT_S = 30
+"""An error is logged if messages wait this long while the cluster accepts some, as under a rate limit."""
 LINGER_S = 0.2
 """The thread ends after this idle time, so an application need not close a manager."""
+
+
+class _Waiter(NamedTuple):
+    position: int
+    stored: Future[str]
+    is_patient: bool
+    """Whether it waits although the outbox is stalled."""
 
 
 class Outbox:
@@ -34,6 +45,8 @@ class Outbox:
         self._chunk_bytes = CHUNK_BYTES_MAX
         # Outlives the thread, so that a delayed attempt and its retry have the same idempotency key.
         self._in_flight: Chunk | None = None
+        # A stream position, and the time at which it had been queued.
+        self._timed = 0, 0.0
         # Guards all the fields after it.
         self._changed = threading.Condition()
         self._backlog = bytearray()
@@ -42,7 +55,11 @@ class Outbox:
         self._starts_line = True
         self._last_message_end = 0
         self._is_dropping = False
-        self._waiters: deque[tuple[int, Future[str]]] = deque()
+        self._waiters: deque[_Waiter] = deque()
+
+    @property
+    def is_stalled(self) -> bool:
+        return self._connection.stall is not None
 
     @property
     def is_down(self) -> bool:
@@ -56,8 +73,8 @@ class Outbox:
     def is_unflushed(self) -> bool:
         return self._pid == os.getpid() and self._position < self._last_message_end
 
-    def put(self, message: bytes, *, watch: bool) -> Future[str] | None:
-        """Queues a line, or raises if the backlog is full. With `watch`, returns a future like `flush`."""
+    def put(self, message: bytes) -> None:
+        """Queues a line, or raises if the backlog is full."""
         with self._changed:
             if len(self._backlog) + len(message) > BACKLOG_BYTES_MAX:
                 if not self._is_dropping:
@@ -69,40 +86,41 @@ class Outbox:
             self._backlog += message + b"\n"
             self._is_dropping = False
             self._last_message_end = self._position + len(self._backlog)
-            stored = self._watch() if watch else None
         self._wake()
-        return stored
 
     def ping(self) -> Future[str]:
         """The result is an offset that was committed after this call."""
         with self._changed:
             self._backlog += PING + b"\n"
-            stored = self._watch()
+            stored = self._watch(is_patient=True)
         self._wake()
         return stored
 
-    def flush(self) -> Future[str] | None:
-        """Completes when the queued messages are stored. Fails if the cluster is down; they stay queued."""
+    def flush(self, *, is_patient: bool = False) -> Future[str] | None:
+        """Completes when the queued messages are stored. They stay queued if it fails."""
         with self._changed:
             if self._position >= self._last_message_end:
                 return None
-            stored = self._watch()
+            stored = self._watch(is_patient=is_patient)
         self._wake()
         return stored
 
-    def flush_at_exit(self, timeout: float | None) -> None:
+    def flush_at_exit(self) -> None:
         try:
-            if stored := self.flush():
-                stored.result(timeout)
-        except (RoomcastError, TimeoutError) as error:
+            if stored := self.flush(is_patient=True):
+                stored.result()
+        except RoomcastError as error:
             text = "roomcast: the process exits with %d bytes of messages that may be lost: %s"
-            self._logger.error(text, len(self._backlog), str(error) or "no node has stored them in time")
+            self._logger.error(text, len(self._backlog), error)
 
-    def _watch(self) -> Future[str]:
+    def _watch(self, *, is_patient: bool) -> Future[str]:
         stored: Future[str] = Future()
         # A cancelled asyncio task must not cancel this future.
         stored.set_running_or_notify_cancel()
-        self._waiters.append((self._position + len(self._backlog), stored))
+        if not is_patient and (stall := self._connection.stall):
+            stored.set_exception(_still_queued(stall))
+        else:
+            self._waiters.append(_Waiter(self._position + len(self._backlog), stored, is_patient))
         return stored
 
     def _wake(self) -> None:
@@ -133,13 +151,26 @@ class Outbox:
                 self._connection.succeeded()
                 self._advance(chunk, offset)
                 self._in_flight = None
+                self._report_delay()
+
+    def _report_delay(self) -> None:
+        (position, queued_at), now = self._timed, time.monotonic()
+        is_late = self._position < position and now - queued_at >= DELAY_REPORT_S
+        if is_late:
+            text = "roomcast: messages for %s have waited %d seconds, and %d bytes are queued"
+            self._logger.error(text, self._namespace, now - queued_at, len(self._backlog))
+        if is_late or self._position >= position:
+            self._timed = self._position + len(self._backlog), now
 
     def _retries(self, error: RoomcastError, *, gives_up: bool) -> bool:
-        """Releases the waiters if the cluster is down, and pauses. A ping without a waiter is not retried."""
+        """Releases the waiters of a stalled outbox, and pauses. A ping without a waiter is not retried."""
         with self._changed:
-            while self.is_down and self._waiters:
-                text = f"{error.message} (the messages stay queued and are retried)"
-                self._waiters.popleft()[1].set_exception(RoomcastError(error.code, text))
+            waiters, self._waiters = self._waiters, deque()
+            for waiter in waiters:
+                if self.is_down if waiter.is_patient else self.is_stalled:
+                    waiter.stored.set_exception(_still_queued(error))
+                else:
+                    self._waiters.append(waiter)
         self._connection.pause(error)
         with self._changed:
             if self._waiters or (self._position < self._last_message_end and not gives_up):
@@ -160,13 +191,17 @@ class Outbox:
             del self._backlog[: len(chunk.data)]
             self._position += len(chunk.data)
             self._starts_line = chunk.data.endswith(b"\n")
-            while self._waiters and self._waiters[0][0] <= self._position:
-                self._waiters.popleft()[1].set_result(offset)
+            while self._waiters and self._waiters[0].position <= self._position:
+                self._waiters.popleft().stored.set_result(offset)
+
+
+def _still_queued(error: RoomcastError) -> RoomcastError:
+    text = f"{error.message} (the messages stay queued and are retried)"
+    return RoomcastError(error.code, text, reason=error.reason)
 
 
 _RUNNING: set[Outbox] = set()
 
 
 def unflushed() -> list[Outbox]:
-    """Takes no lock, so a signal handler can call it."""
     return [outbox for outbox in _RUNNING.copy() if outbox.is_unflushed]

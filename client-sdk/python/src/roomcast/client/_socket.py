@@ -1,0 +1,125 @@
+"""Engine.IO over one WebSocket.
+
+python-engineio's client is not used, because the servers of a process change its JSON module and its limits.
+"""
+
+import asyncio
+import contextlib
+import json
+import ssl
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from urllib.parse import urlsplit, urlunsplit
+
+import aiohttp
+
+from .. import _retry
+from .._results import RoomcastError
+
+MESSAGE_BYTES_MAX = 8 << 20
+CLOSE_TIMEOUT_S = 2
+
+_OPEN, _CLOSE, _PING, _PONG, _MESSAGE = "01234"
+
+Frame = str | bytes
+
+
+@dataclass(frozen=True)
+class Transport:
+    namespace: str
+    path: str
+    headers: Mapping[str, str]
+    ssl_context: ssl.SSLContext | None
+
+
+class Socket:
+    """Calls `on_frame` for each message, in order, and then `on_end`."""
+
+    def __init__(self, on_frame: Callable[[Frame], None], on_end: Callable[[], None]) -> None:
+        self._on_frame = on_frame
+        self._on_end = on_end
+        self._resources = contextlib.AsyncExitStack()
+        self._websocket: aiohttp.ClientWebSocketResponse | None = None
+        self._unsent: asyncio.Queue[Frame] = asyncio.Queue()
+        self._tasks: list[asyncio.Task[None]] = []
+
+    @property
+    def has_sent_too_much(self) -> bool:
+        """Whether the node has closed the connection because a message exceeded its `max_payload`."""
+        code = self._websocket.close_code if self._websocket else None
+        return code == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
+
+    async def open(self, url: str, transport: Transport) -> None:
+        http = await self._resources.enter_async_context(aiohttp.ClientSession())
+        try:
+            websocket = self._websocket = await http.ws_connect(
+                _websocket_url(url, transport.path),
+                headers=transport.headers,
+                ssl=transport.ssl_context or True,
+                max_msg_size=MESSAGE_BYTES_MAX,
+            )
+        except aiohttp.ClientError as error:
+            headers = getattr(error, "headers", None) or {}
+            if retry_after := _retry.seconds(headers.get("Retry-After"), per_second=1):
+                raise RoomcastError("unavailable", str(error), retry_after=retry_after) from error
+            raise ConnectionError(str(error)) from error
+        silence_max_s = _silence_max_s((await websocket.receive()).data)
+        self._tasks = [
+            asyncio.create_task(self._read(websocket, silence_max_s)),
+            asyncio.create_task(self._write(websocket)),
+        ]
+        self._tasks[0].add_done_callback(lambda _: self._on_end())
+
+    def send(self, frames: Iterable[Frame]) -> None:
+        """Queues the frames of one packet, so that no other packet comes between them."""
+        for frame in frames:
+            self._unsent.put_nowait(_MESSAGE + frame if isinstance(frame, str) else frame)
+
+    async def flush(self) -> None:
+        await self._unsent.join()
+
+    async def close(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+        async with self._resources:
+            if self._websocket:
+                with contextlib.suppress(TimeoutError, OSError, aiohttp.ClientError):
+                    async with asyncio.timeout(CLOSE_TIMEOUT_S):
+                        await self._websocket.close()
+
+    async def _read(self, websocket: aiohttp.ClientWebSocketResponse, silence_max_s: float) -> None:
+        with contextlib.suppress(TimeoutError, OSError, aiohttp.ClientError):
+            while True:
+                message = await websocket.receive(silence_max_s)
+                if message.type is aiohttp.WSMsgType.BINARY:
+                    self._on_frame(bytes(message.data))
+                elif message.type is not aiohttp.WSMsgType.TEXT or message.data == _CLOSE:
+                    return
+                elif message.data == _PING:
+                    self._unsent.put_nowait(_PONG)
+                elif message.data.startswith(_MESSAGE):
+                    self._on_frame(message.data[1:])
+
+    async def _write(self, websocket: aiohttp.ClientWebSocketResponse) -> None:
+        """After a failure, the reader continues, because the node may have sent its reason."""
+        with contextlib.suppress(OSError, aiohttp.ClientError):
+            while True:
+                frame = await self._unsent.get()
+                await (websocket.send_str(frame) if isinstance(frame, str) else websocket.send_bytes(frame))
+                self._unsent.task_done()
+
+
+def _websocket_url(url: str, path: str) -> str:
+    address = urlsplit(url)
+    scheme = "wss" if address.scheme in ("https", "wss") else "ws"
+    query = "&".join(filter(None, (address.query, "transport=websocket&EIO=4")))
+    return urlunsplit((scheme, address.netloc, f"/{path.strip('/')}/", query, ""))
+
+
+def _silence_max_s(handshake: object) -> float:
+    """The server's first message says how often it pings."""
+    if isinstance(handshake, str) and handshake.startswith(_OPEN):
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            settings = json.loads(handshake[1:])
+            return float(settings["pingInterval"] + settings["pingTimeout"]) / 1000
+    raise ConnectionError(f"the server has sent no Engine.IO handshake, but {handshake!r:.100}")

@@ -1,0 +1,26 @@
+"""A Flask application. `MODE` is its `async_mode`."""
+
+import os
+
+from common import NUMBERS, OPTIONS, handlers
+from flask import Flask
+from flask_socketio import SocketIO
+
+from roomcast.manager import RoomcastManager
+
+at_import = handlers()
+app = Flask(__name__)
+manager = RoomcastManager(**OPTIONS)
+# Granian waits for a pending poll, which the next ping ends.
+server = SocketIO(app, client_manager=manager, async_mode=os.environ["MODE"], ping_interval=2)
+assert handlers() == at_import
+
+
+def count() -> tuple[bool, bool]:
+    for number in NUMBERS:
+        server.emit("n", number, namespace="/control")
+    is_own = (getattr(handler, "__module__", "").startswith("roomcast") for handler in handlers())
+    return not any(is_own), manager._outbox.is_unflushed
+
+
+server.on_event("count", count, namespace="/control")

@@ -1,0 +1,113 @@
+"""A graceful stop of a real host loses no message, and the manager does not change the host's signals."""
+
+import asyncio
+import contextlib
+import json
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from celery import Celery
+
+from cluster import Cluster, claim_ports, until
+from manager_world import Options, Peer, World, received, serve
+from proxy import Proxy
+
+DELAY_S = 0.4
+"""A publish takes twice this time, which is longer than any host needs to exit."""
+EXPECTED = [("n", 0), ("n", 1), ("n", 2)]
+
+GUNICORN = "gunicorn --log-level error --bind 127.0.0.1:PORT --worker-class"
+UVICORN = "uvicorn --log-level error --ws wsproto --port PORT asgi:app"
+GRANIAN = "granian --no-log --port PORT --interface"
+# Each host has a command and the transport of its client.
+SERVERS = {
+    "gunicorn sync": (f"{GUNICORN} sync wsgi:app", "websocket"),
+    "gunicorn gthread": (f"{GUNICORN} gthread --threads 4 --preload wsgi:app", "websocket"),
+    "gunicorn gevent": (f"{GUNICORN} gevent wsgi:app", "websocket"),
+    "gunicorn uvicorn": (f"{GUNICORN} uvicorn_worker.UvicornWorker asgi:app", "websocket"),
+    "gunicorn asgi": (f"{GUNICORN} asgi asgi:app", "websocket"),
+    "uvicorn": (UVICORN, "websocket"),
+    "uvicorn polling": (UVICORN, "polling"),
+    "uvicorn workers": (f"{UVICORN} --workers 2", "websocket"),
+    "granian asgi": (f"{GRANIAN} asgi asgi:app", "websocket"),
+    "granian wsgi": (f"{GRANIAN} wsgi --blocking-threads 4 wsgi:app", "polling"),
+    "no signal handler": ("flask --app wsgi run --port PORT", "websocket"),
+}
+
+
+class Scene:
+    """An application that reaches the cluster through a proxy, and a client of another server."""
+
+    def __init__(self, world: World, proxy: Proxy, options: Options, observer: Peer) -> None:
+        self.world, self.proxy, self.observer = world, proxy, observer
+        folder = str(Path(__file__).with_name("hosted"))
+        self._env = {"OPTIONS": json.dumps(options | {"nodes": proxy.address}), "PYTHONPATH": folder}
+
+    def start(self, command: str, **env: str) -> subprocess.Popen[bytes]:
+        return self.world.spawn([sys.executable, "-B", "-m", *command.split()], env=self._env | env)
+
+    async def expect(self, process: subprocess.Popen[bytes]) -> None:
+        await received([self.observer], *EXPECTED[-1])
+        await until(lambda: process.poll() is not None)
+        assert self.observer.events == EXPECTED
+
+
+@pytest.fixture
+async def scene(world: World, cluster: Cluster, options: Options) -> Scene:
+    _, observer = await serve(world, options)
+    return Scene(world, await world.enter_async_context(Proxy(cluster.api_ports)), options, observer)
+
+
+def is_listening(port: int) -> bool:
+    with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
+        return True
+    return False
+
+
+@pytest.mark.parametrize("host", SERVERS)
+async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str) -> None:
+    command, transport = SERVERS[host]
+    port = scene.world.enter_context(claim_ports()).getsockname()[1] + 1
+    mode = "gevent" if "gevent" in host else "threading"
+    process = scene.start(command.replace("PORT", str(port)), MODE=mode)
+    await until(lambda: is_listening(port))
+    peer = await scene.world.peer(f"http://127.0.0.1:{port}", transport=transport)
+    peer.io.reconnection = False
+    scene.proxy.delay_s = DELAY_S
+    # Only a process that will flush may leave its messages in the queue.
+    has_own_handlers, has_queued = await peer.call("count")
+    assert has_own_handlers
+    assert not (has_queued and host == "no signal handler")
+    process.terminate()
+    # Some hosts wait for their WebSockets.
+    if not host.startswith("gunicorn"):
+        await received([scene.observer], *EXPECTED[-1])
+    if transport == "websocket":
+        await peer.end()
+    await received([scene.observer], *EXPECTED[-1])
+    await until(lambda: process.poll() is not None)
+    assert [event for event in scene.observer.events if event[0] == "n"] == EXPECTED
+    if "asgi:app" in command:
+        await received([scene.observer], "stopped")
+
+
+@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent", "solo"])
+async def test_a_warm_shutdown_of_celery_loses_nothing(scene: Scene, pool: str) -> None:
+    broker = (await scene.world.redis()).partition("?")[0]
+    scene.proxy.delay_s = DELAY_S
+    options = "--concurrency 1 --without-mingle --without-gossip --without-heartbeat"
+    process = scene.start(f"celery --quiet --app tasks worker --pool {pool} {options}", BROKER=broker)
+    with Celery(broker=broker) as client:
+        await asyncio.to_thread(client.send_task, "count")
+    await received([scene.observer], *EXPECTED[0])
+    process.terminate()
+    await scene.expect(process)
+
+
+@pytest.mark.parametrize("method", ["fork", "spawn", "forkserver"])
+async def test_a_pool_of_multiprocessing_loses_nothing(scene: Scene, method: str) -> None:
+    scene.proxy.delay_s = DELAY_S
+    await scene.expect(scene.start(f"tasks {method}"))
