@@ -52,7 +52,7 @@ class Peer:
         await self.call("run", repr(operations))
 
     async def end(self) -> None:
-        self.io.reconnection = False
+        self.io.reconnection, self.io.reconnection_attempts = False, 1
         # A polling client would wait for its pending request.
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(getattr(self.io, "shutdown", self.io.disconnect)(), 0.2)

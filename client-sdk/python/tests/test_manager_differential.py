@@ -85,7 +85,7 @@ class Program:
         one, other = rng.sample(self._peers, 2)
         to = rng.choice([None, one.sid, rng.choice(ROOMS), rng.sample(ROOMS, 2), (one.sid, "a")])
         skip = rng.choice([None, None, other.sid, [one.sid, other.sid]])
-        return emit(str(sender), data, one.namespace, to=to, skip_sid=skip)
+        return emit(str(sender), data, one.namespace, room=to, skip_sid=skip)
 
     def _operation(self, sender: int) -> Operation:
         rng = self._rng

@@ -214,7 +214,15 @@ class Publisher(_Base[grpc.Channel]):
         try:
             response = self._call(channel, attempts)
         except grpc.RpcError as error:
-            raise _from_grpc(error) from None
+            failure = _from_grpc(error)
+            # Some versions of gRPC never reconnect a blocking channel whose calls fail at once.
+            if isinstance(failure, _outage.Unreachable) and self._channels.get(node) is channel:
+                self._channels.pop(node, channel).close()
+            raise failure from None
+        except ValueError:
+            if self._channels.get(node) is channel:
+                raise
+            raise _outage.Unreachable("unavailable", "another thread has closed the connection") from None
         return attempts.succeeded(Published(response.offset, response.duplicate))
 
     def close(self) -> None:
