@@ -1,5 +1,6 @@
 import { io, type Socket } from "socket.io-client";
 import { RoomcastError } from "./errors.js";
+import { checkInternals, raiseParserLimits, sendDisconnect } from "./internals.js";
 import type { Scope } from "./scope.js";
 import type { ClientOptions } from "./types.js";
 import { type Entry, toEntry } from "./wire.js";
@@ -9,8 +10,6 @@ export const SILENT = "the server does not respond";
 const WEBSOCKET_OPEN_MS = 4000;
 /** An upper bound for the packet's type and acknowledgement ID. */
 const HEADER_BYTES = 16;
-/** The parser's own limits are 100, but another user can publish 4,096 arguments, and a history page adds to their depth. */
-const PARSER_LIMITS = { maxPayloadElements: 5000, maxBinaryDepth: 5000 };
 
 export interface LinkOptions {
   url: string;
@@ -39,19 +38,15 @@ export class Link {
   #isSilent = false;
 
   constructor(readonly scope: Scope, { url, socket: options, auth, silenceMs, prefersPolling }: LinkOptions, receive: (entry: Entry) => void) {
+    checkInternals(url, options?.parser);
     const transports = prefersPolling ? ["polling", "websocket"] : ["websocket", "polling"];
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
     const socket = (this.#socket = io(url, { transports, tryAllTransports: true, ...options, ...own }));
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
-    const disconnect = () => {
-      // The socket would send no DISCONNECT before the response to its CONNECT, and the session would stay in its rooms.
-      socket.connected ||= socket.io.engine.readyState === "open";
-      socket.disconnect();
-    };
+    const disconnect = () => sendDisconnect(socket);
     let hasSession = false;
 
-    // `socket.io-client` has no option for these limits. Other parsers have no `opts`.
-    Object.assign((socket.io as unknown as { decoder?: { opts?: object } }).decoder?.opts ?? {}, PARSER_LIMITS);
+    raiseParserLimits(socket);
     socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
     // The socket would wait for its timeout if the transport closes before the handshake.
     socket.io.engine.once("close", (reason) => queueMicrotask(() => lose(reason)));

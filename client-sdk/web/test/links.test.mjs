@@ -1,7 +1,8 @@
 // Connections that stall, and packets at the limits of the parser and the transport.
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { NodeWebSocket } from "socket.io-client";
+import { Client } from "@roomcast/client";
+import { Manager, NodeWebSocket, Socket } from "socket.io-client";
 import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, record, startFixture, unique, until } from "./fixture.mjs";
 
 const { cluster, user, fill, history } = await startFixture({ flags: ["--jwt-cookie", "jwt"] });
@@ -93,3 +94,21 @@ concurrently("a link", () => {
     assert.deepEqual(await history(room), [1]);
   });
 });
+
+// These tests change classes that all clients share, so they run alone.
+const Decoder = new Manager({ autoConnect: false }).decoder.constructor;
+const hidden = { get: () => undefined, set: () => undefined };
+const add = Object.getOwnPropertyDescriptor(Decoder.prototype, "add");
+for (const [member, prototype, name, descriptor] of [
+  ["Manager.decoder", Manager.prototype, "decoder", hidden],
+  ["Socket.connected", Socket.prototype, "connected", { get: () => false, set: () => undefined }],
+  ["Decoder.opts", Decoder.prototype, "add", { value: () => assert.fail("a limit that `opts` does not change") }],
+]) {
+  it(`fails before it connects if socket.io-client has changed ${member}`, async (t) => {
+    Object.defineProperty(prototype, name, { configurable: true, ...descriptor });
+    t.after(() => (name === "add" ? Object.defineProperty(prototype, name, add) : delete prototype[name]));
+    const errors = [], client = new Client("http://127.0.0.1:1", { onError: (error) => errors.push(error) });
+    t.after(() => client.close());
+    await assert.rejects(client.publish("room", "event"), { code: "invalid", message: new RegExp(`socket.io-client lacks .*${member}`) });
+  });
+}
