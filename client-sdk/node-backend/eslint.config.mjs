@@ -9,6 +9,9 @@ export default defineConfig(
   js.configs.recommended,
   { languageOptions: { globals: Object.fromEntries(globals.map((name) => [name, "readonly"])) } },
   { files: ["**/*.ts"], extends: [typed.configs.strictTypeChecked], languageOptions: { parserOptions: { projectService: true } } },
+  { files: ["src/**/*.ts"], ignores: ["src/internals.ts"], rules: { "no-restricted-syntax": ["error", {
+    selector: "Identifier[name=/^_[a-z]/][name!='_placeholder']:not(ImportSpecifier > *)", message: "Private APIs belong in src/internals.ts.",
+  }] } },
   // As the manuals of NestJS and Next.js have it.
   { files: ["examples/nest.ts"], extends: [typed.configs.base], rules: {
     "@typescript-eslint/no-extraneous-class": "off", "@typescript-eslint/no-unsafe-class-instance-assignment": "off",

@@ -1,11 +1,12 @@
 import type { Namespace, Server } from "socket.io";
-import type { Adapter, ClusterAdapterOptions } from "socket.io-adapter";
+import { Adapter, type ClusterAdapterOptions } from "socket.io-adapter";
 import { bridged, type BridgeOptions } from "./bridge.js";
 import { NamespaceAdapter } from "./cluster/adapter.js";
 import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
 import { channelOf } from "./cluster/records.js";
 import { Emitter } from "./emitter.js";
+import { awaitAdaptersInClose, checkInternals, optionsOf } from "./internals.js";
 import type { NodesOptions } from "./nodes.js";
 
 export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOptions, ClusterAdapterOptions {
@@ -30,7 +31,7 @@ export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOpti
  *   default), it returns the sockets found so far, and reports to `onError`.
  * - `onAnyOutgoing` listeners can see an older offset than the client receives.
  * - A starting server's clients wait until it has reached a node. In dynamic namespaces, this requires Socket.IO 4.8.
- * - Early versions of Socket.IO 4.7 do not close adapters in `io.close()`. Call `adapter.close()` for each namespace.
+ * - `io.close()` waits for the last broadcasts, also with Socket.IO 4.7.
  */
 export function createAdapter(options: AdapterOptions, ...redisOptions: never[]): typeof Adapter {
   // The Redis adapters take their options last, and JavaScript accepts such a leftover argument.
@@ -38,14 +39,18 @@ export function createAdapter(options: AdapterOptions, ...redisOptions: never[])
   const { heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
   const settings = { ...options, channel, heartbeatInterval, heartbeatTimeout };
   const hubs = new WeakMap<Server, Hub>();
-  const hubOf = (server: Server) => {
-    const hub = hubs.get(server) ?? new Hub(settings, () => Boolean(server._opts.connectionStateRecovery));
-    hubs.set(server, hub);
+  const hubOf = (nsp: Namespace) => {
+    const { server } = nsp;
+    let hub = hubs.get(server);
+    if (hub) return hub;
+    checkInternals("createAdapter", nsp, Adapter);
+    awaitAdaptersInClose(server);
+    hubs.set(server, hub = new Hub(settings, () => Boolean(optionsOf(server).connectionStateRecovery)));
     return hub;
   };
   const adapter = class extends NamespaceAdapter {
     constructor(nsp: Namespace) {
-      super(nsp, hubOf(nsp.server));
+      super(nsp, hubOf(nsp));
     }
   };
   return options.bridge ? bridged(adapter, new Emitter({ ...options, channel: false })) : adapter;

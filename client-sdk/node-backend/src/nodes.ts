@@ -2,6 +2,7 @@ import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
 import type { ErrorOptions } from "./errors.js";
+import { observeConnections } from "./internals.js";
 import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
 import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
@@ -35,30 +36,27 @@ const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
   longs: Number, enums: String, defaults: true, oneofs: true,
 })) as unknown as ProtoGrpcType).roomcast.v1;
 
-/** grpc-js waits for the node to close an abandoned connection, which a hung node never does. Only the credentials see the socket. */
-function destroyAbandonedSockets(credentials: grpc.ChannelCredentials): void {
-  // A later version may lack this internal method.
-  if (typeof credentials._createSecureConnector !== "function") return;
-  const create = credentials._createSecureConnector.bind(credentials);
-  credentials._createSecureConnector = (...args) => {
-    const connector = create(...args), connect = connector.connect.bind(connector), destroy = connector.destroy.bind(connector);
-    let current: Socket | undefined, isDestroyed = false;
-    const abandon = () => {
+function createCredentials(isSecure: boolean, ca: NodesOptions["ca"]): grpc.ChannelCredentials {
+  const credentials = isSecure ? grpc.credentials.createSsl(ca === undefined ? null : Buffer.from(ca)) : grpc.credentials.createInsecure();
+  // grpc-js waits for the node to close an abandoned connection, which a hung node never does.
+  observeConnections(credentials, () => {
+    let current: Socket | undefined, isAbandoned = false;
+    const destroy = () => {
       const socket = current;
-      if (socket && !socket.destroyed) setTimeout(() => socket.destroy(), socket.bytesRead ? ABANDONED_MS : 0).unref();
+      if (isAbandoned && socket && !socket.destroyed) setTimeout(() => socket.destroy(), socket.bytesRead ? ABANDONED_MS : 0).unref();
     };
-    connector.connect = (socket) => {
-      current = socket;
-      if (isDestroyed) abandon();
-      return connect(socket);
+    return {
+      connecting(socket) {
+        current = socket;
+        destroy();
+      },
+      abandoned() {
+        isAbandoned = true;
+        destroy();
+      },
     };
-    connector.destroy = () => {
-      isDestroyed = true;
-      abandon();
-      destroy();
-    };
-    return connector;
-  };
+  });
+  return credentials;
 }
 
 /** A connection to one node. */
@@ -68,11 +66,7 @@ export class Node {
   private readonly connect: () => ApiClient;
 
   constructor(readonly address: string, { token, ca }: NodesOptions) {
-    const secure = address.startsWith("https://");
-    const host = address.replace(/^https?:\/\//, "").replace(/\/$/, "");
-    const trusted = ca === undefined ? null : Buffer.from(ca);
-    const credentials = secure ? grpc.credentials.createSsl(trusted) : grpc.credentials.createInsecure();
-    destroyAbandonedSockets(credentials);
+    const host = address.replace(/^https?:\/\//, "").replace(/\/$/, ""), credentials = createCredentials(address.startsWith("https://"), ca);
     this.connect = () => new protocol.Api(host, credentials, { ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS) });
     this.api = this.connect();
     if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
@@ -95,6 +89,8 @@ export class Nodes {
   constructor(private readonly options: NodesOptions) {
     if (!options.nodes.length) throw new Error("roomcast: `nodes` names no node");
     if (/[^ -~]/.test(options.token?.trim() ?? "")) throw new Error("roomcast: `token` must be one line of printable ASCII");
+    // This checks grpc-js now, instead of at the first call.
+    createCredentials(false, undefined);
     // Processes that start together do not all take the first one.
     this.next = Math.floor(Math.random() * options.nodes.length);
   }

@@ -301,3 +301,14 @@ test("queueBytesMax closes a connection whose packets pile up after a pending br
   await until(() => own.emit("direct", "x".repeat(5000)) && socket.disconnected).finally(() => link.block(false));
   assert.deepEqual([socket.names, one.errors.map(({ code }) => code)], [[], ["queue_full"]]);
 });
+
+test("io.close() waits for the last broadcasts of every namespace, and closes their adapters", async (t) => {
+  const channel = newChannel(), [leaving, staying] = [await server(t, { channel }), await server(t, { channel })];
+  const nsp = leaving.io.of("/last").on("connection", (socket) => socket.on("disconnect", () => nsp.emit("left")));
+  await visitor(t, leaving, "/last");
+  const socket = await visitor(t, staying, staying.io.of("/last").name);
+  nsp.emit("goodbye");
+  await new Promise((resolve) => leaving.io.close(resolve));
+  assert.equal(nsp.adapter.hub.channel.closed, true);
+  await until(() => socket.names.length === 2);
+});

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { Agent } from "node:http";
 import { test } from "node:test";
-import { application, client, heard, sleep, stranger, until } from "./world.mjs";
+import { application, client, heard, sleep, stranger, survive, until } from "./world.mjs";
 
 /** Restarts the application while a client sends every `stepMs`. Checks that each event is handled once and in order. */
 async function restartWhileSending(t, { stepMs, middleware, options, clientOptions }) {
@@ -133,4 +133,30 @@ test("the listener of a socket that ended before the close finishes", async (t) 
   await until(() => state);
   await io.close();
   assert.equal(state, "finished");
+});
+
+for (const place of ["on", "once", "connection"]) {
+  test(`a close waits for the promise of a plain function, which a compiler makes of an async one: ${place}`, async (t) => {
+    const steps = [], work = () => steps.push("started") && sleep(1500).then(() => steps.push("finished"));
+    const io = await application(t, (io) => io.of("/compiled").on("connection", place === "connection" ? work : (socket) => { socket[place]("work", work); }));
+    (await client(t, "/compiled")).emit("work");
+    await until(() => steps.length);
+    await io.close();
+    assert.deepEqual(steps, ["started", "finished"]);
+  });
+}
+
+test("a listener's rejection is unhandled exactly if the application does not handle it, and its query is not started", async (t) => {
+  const failure = new Error("the listener has failed"), seen = survive(t, failure), then = t.mock.fn();
+  await application(t, (io) => io.of("/rejections").on("connection", (socket) => {
+    socket.on("query", () => ({ then })).on("unhandled", () => Promise.reject(failure)).on("last", (ack) => ack()).on("handled", () => {
+      const shared = Promise.reject(failure);
+      shared.catch(() => undefined);
+      return shared;
+    });
+  }));
+  const user = await client(t, "/rejections");
+  await user.emit("query").emit("handled").emit("unhandled").emitWithAck("last");
+  await until(() => seen.length);
+  assert.deepEqual([seen, then.mock.callCount()], [["unhandledRejection"], 0]);
 });

@@ -6,6 +6,7 @@ import { createServer as createTcpServer } from "node:net";
 import { describe, test } from "node:test";
 import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
+import { Processes } from "../dist/esm/backend/processes.js";
 import { createAdapter, Emitter, useRoomcast } from "../dist/esm/index.js";
 import { Node } from "../dist/esm/nodes.js";
 import { proxy } from "./proxy.mjs";
@@ -230,4 +231,23 @@ describe("in namespaces of their own", { concurrency: true }, () => {
       await emitter.close();
     });
   }
+});
+
+test("fetchSockets has the handshakes of other processes, or else their shape", async (t) => {
+  const first = await application(t, (io) => io.of("/handshakes").use(({ handshake }, next) => {
+    Object.assign(handshake, { user: "ada", circular: handshake });
+    next();
+  }));
+  const connect = () => client(t, "/handshakes", { auth: { token: "t" }, query: { q: "1" }, extraHeaders: { "x-a": "b" } });
+  const [one, two] = [await connect(), await connect()], { sockets } = first.of("/handshakes");
+  await until(() => sockets.size === 2);
+  const second = await application(t, (io) => io.of("/handshakes")), fetch = async ({ id }) => (await second.of("/handshakes").in(id).fetchSockets())[0];
+  const { handshake } = await until(async () => (await fetch(one))?.handshake.issued && fetch(one));
+  assert.deepEqual(handshake, JSON.parse(JSON.stringify({ ...sockets.get(one.id).handshake, circular: undefined })));
+  assert.deepEqual([handshake.auth, handshake.query.q, handshake.headers["x-a"], handshake.user], [{ token: "t" }, "1", "b", "ada"]);
+
+  // An earlier version of the package does not respond.
+  t.mock.method(Processes.prototype, "handle", () => undefined);
+  const shapeOf = (object) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, typeof value]));
+  assert.deepEqual(shapeOf({ ...(await fetch(two)).handshake, user: "" }), shapeOf(handshake));
 });

@@ -1,6 +1,7 @@
 import type { Namespace, Socket } from "socket.io";
 import { Adapter, type BroadcastOptions, type Room } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
+import { encodeFrames, namespacesOf, replaceSelection, setNextAckId } from "../internals.js";
 import { ownSockets, read } from "../own.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { privateRoom } from "../rooms.js";
@@ -34,15 +35,14 @@ export class BackendAdapter extends Adapter {
     this.uplink = application.uplink;
     this.uplink.namespaces.serve(nsp.name);
     application.admissions.guard(nsp);
-    // The inherited methods select sockets with the private method `apply`.
-    Object.assign(this, { apply: (options: BroadcastOptions, each: (socket: Socket) => void) => { this.selected(options).forEach(each); } });
+    replaceSelection(this, (options) => this.selected(options));
     // An adopted client may still acknowledge an event of its previous process.
-    if (application.adopts) nsp._ids = Math.floor(Math.random() * ACK_IDS);
+    if (application.adopts) setNextAckId(nsp, Math.floor(Math.random() * ACK_IDS));
   }
 
   override close(): void {
     this.uplink.operations.afterCommit(this.nsp.name, () => {
-      if (!this.nsp.server._nsps.get(this.nsp.name)?.sockets.size) this.uplink.operations.offsets.delete(this.nsp.name);
+      if (!namespacesOf(this.nsp.server).get(this.nsp.name)?.sockets.size) this.uplink.operations.offsets.delete(this.nsp.name);
     });
   }
 
@@ -116,13 +116,12 @@ export class BackendAdapter extends Adapter {
 
   /** Calls the listeners that Socket.IO calls when it writes a broadcast to a socket. */
   private notifyOutgoing(own: Connection[], packet: Packet, { flags = {} }: BroadcastOptions): void {
-    const inherited = this as unknown as { _encode: (packet: object, options: object) => unknown[] };
     const options = { compress: flags.compress !== false, volatile: flags.volatile };
     let messages: unknown[] | undefined;
     for (const connection of own) {
       for (const listener of connection.socket?.listenersAnyOutgoing().slice() ?? []) listener.apply(connection.socket, packet.data);
       if (!connection.listenerCount("packetCreate")) continue;
-      messages ??= inherited._encode({ ...packet, nsp: this.nsp.name }, options);
+      messages ??= encodeFrames(this, { ...packet, nsp: this.nsp.name }, options);
       for (const data of messages) connection.emit("packetCreate", { type: "message", data, options });
     }
   }
@@ -174,15 +173,19 @@ export class BackendAdapter extends Adapter {
     })).then(() => { counted(count); }, () => undefined); // Acknowledgements may be lost, so the caller's timeout expires.
   }
 
-  override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
+  override fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
+    return this.find(options, true);
+  }
+
+  private async find(options: BroadcastOptions, withHandshakes: boolean): Promise<{ id: string }[]> {
     const own = this.selected(options), target = this.select(options);
     if (options.flags?.local || !target) return own;
     const ids = new Set(own.map(({ id }) => id));
-    return [...own, ...(await remoteSockets(this.application, this.nsp.name, target)).filter(({ id }) => !ids.has(id))];
+    return [...own, ...(await remoteSockets(this.application, this.nsp.name, target, withHandshakes)).filter(({ id }) => !ids.has(id))];
   }
 
   override async sockets(rooms: Set<Room>): Promise<Set<string>> {
-    const found = await this.fetchSockets({ rooms }) as { id: string }[];
+    const found = await this.find({ rooms }, false);
     return new Set(found.map(({ id }) => id));
   }
 

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Namespace, Socket } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
+import { interceptMiddlewares, runMiddlewares, setSocketId, wrapPacketWrites } from "../internals.js";
 import type { Admit__Output } from "../protocol/roomcast/v1/Admit.js";
 import type { Connected__Output as Connected } from "../protocol/roomcast/v1/Connected.js";
 import type { Done } from "../protocol/roomcast/v1/Done.js";
@@ -11,7 +12,7 @@ import { CONNECT, encode, EVENT } from "../text.js";
 import type { Application } from "./application.js";
 import { Connection, RETRY, type Decision } from "./connection.js";
 import { DataChanges, dataOf } from "./data.js";
-import { watchConnectionHandlers, withWatchedMiddlewares } from "./connecting.js";
+import { watchConnectionHandlers, watchedMiddlewares } from "./connecting.js";
 import type { Call, Link } from "./link.js";
 import { connectQuietly, disconnectQuietly, isDropped } from "./quiet.js";
 import { requestOf } from "./request.js";
@@ -22,8 +23,6 @@ const RECOVERY = { OFF: 2, ALWAYS: 3 } as const;
 const SLOW_MS = 10_000;
 /** How long and how often the middlewares are repeated for a connected socket. Its events wait on the node meanwhile. */
 const READMIT_MS = { max: 10_000, pause: 500 };
-
-type Run = (socket: Socket, next: (error?: Error) => void) => void;
 
 /** A socket of a process that has died. */
 interface Orphan {
@@ -48,12 +47,11 @@ export class Admissions {
 
   /** Makes a namespace wait, after its middlewares, until the node has connected the socket. */
   guard(nsp: Namespace): void {
-    const { run } = Object.getPrototypeOf(nsp) as { run: Run };
-    const guarded: Run = (socket, next) => {
+    interceptMiddlewares(nsp, (socket, next) => {
       const connection: unknown = socket.conn;
       if (!(connection instanceof Connection)) return;
       this.prepare(connection, socket);
-      run.call(withWatchedMiddlewares(nsp, connection), socket, (error) => {
+      runMiddlewares(nsp, watchedMiddlewares(nsp, connection), socket, (error) => {
         connection.changes?.finish();
         const reject = () => {
           this.forget(connection);
@@ -68,8 +66,7 @@ export class Admissions {
           connection.decide?.({ data: dataOf(socket) ?? "" });
         }
       });
-    };
-    Object.assign(nsp, { run: guarded });
+    });
     watchConnectionHandlers(nsp);
   }
 
@@ -85,13 +82,12 @@ export class Admissions {
     if (!this.application.recovers) return;
     socket.once("disconnect", () => socket.offAnyOutgoing());
     // With recovery, an event for a socket whose connection has closed is kept for its session.
-    const { client } = socket, write = client._packet.bind(client);
-    client._packet = (packet, options) => {
+    wrapPacketWrites(socket, (write) => (packet, options) => {
       const { type, id, data } = packet as { type: number; id?: number; data: unknown[] };
       const isKept = connection.isRecoverable && connection.placedAt && type === EVENT && id === undefined && !options?.volatile;
       if (connection.readyState === "open") write(packet, options);
       else if (isKept && !isDropped(true, connection.sid)) connection.publish(encode(data), false);
-    };
+    });
   }
 
   private forget(connection: Connection): void {
@@ -276,8 +272,6 @@ export class Admissions {
 /** Gives a socket another ID. Socket.IO has made one up, and lists the socket under it. */
 function rename(socket: Socket, id: string): void {
   if (socket.id === id) return;
-  const waiting = (socket.nsp as unknown as { _preConnectSockets?: Map<string, Socket> })._preConnectSockets;
-  if (waiting?.delete(socket.id)) waiting.set(id, socket);
   if (!socket.nsp.sockets.has(socket.id)) Adapter.prototype.delAll.call(socket.nsp.adapter, socket.id);
-  (socket as { id: string }).id = id;
+  setSocketId(socket, id);
 }

@@ -1,5 +1,6 @@
 import type { Server } from "socket.io";
 import { RoomcastError } from "../errors.js";
+import { optionsOf, replaceOptions } from "../internals.js";
 import type { Disconnected__Output } from "../protocol/roomcast/v1/Disconnected.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
 import { Admissions } from "./admissions.js";
@@ -8,6 +9,7 @@ import { Connections } from "./connections.js";
 import { Engine } from "./engine.js";
 import { Guards } from "./guards.js";
 import { Activity } from "./handlers.js";
+import { Handshakes } from "./handshakes.js";
 import type { Call, Link } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
 import { ENDED, Processes } from "./processes.js";
@@ -27,10 +29,11 @@ export class Application {
   readonly connections = new Connections(this);
   readonly admissions = new Admissions(this);
   readonly processes = new Processes(this);
+  readonly handshakes = new Handshakes(this);
   startup: Startup;
   readonly recovers: boolean;
   readonly adopts: boolean;
-  /** The `async` listeners of all sockets, including sockets that have ended. */
+  /** The unfinished listeners of all sockets, including sockets that have ended. */
   readonly listeners = new Activity("listeners");
   /** The work of `waitUntil`. */
   readonly declaredWork = new Activity("declared");
@@ -52,7 +55,7 @@ export class Application {
 
   constructor(readonly io: Server, private readonly options: RoomcastOptions) {
     // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
-    const { connectionStateRecovery, ...opts } = io._opts;
+    const { connectionStateRecovery, ...opts } = optionsOf(io);
     [this.recovers, this.adopts] = [Boolean(connectionStateRecovery), options.adopt ?? false];
     this.startup = this.createStartup();
     this.uplink = new Uplink(options, {
@@ -67,7 +70,7 @@ export class Application {
       routeDied: (route) => this.routeDied(route),
       beforeWrite: () => { this.finishTurn(); },
     });
-    Object.assign(io, { opts });
+    replaceOptions(io, opts);
     this.guards = new Guards(io, this.engine, this.uplink.report);
     for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
   }

@@ -2,6 +2,7 @@ import { randomUUID } from "node:crypto";
 import { EventEmitter } from "node:events";
 import type { Socket } from "socket.io";
 import { RoomcastError } from "../errors.js";
+import { emitError, setNextAckId } from "../internals.js";
 import type { Channel__Output } from "../protocol/roomcast/v1/Channel.js";
 import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
@@ -86,7 +87,7 @@ export class Connection extends EventEmitter {
   ) {
     super();
     this.remoteAddress = request.socket.remoteAddress ?? "";
-    this.transport = { name: request._query.transport ?? "polling", writable: true };
+    this.transport = { name: request.transportName, writable: true };
     this.handlers = new Handlers(application.listeners);
     this.membership = new Membership(application.uplink, this);
   }
@@ -103,7 +104,7 @@ export class Connection extends EventEmitter {
   /** Reports a failed operation of this socket. */
   readonly fail = (error: RoomcastError): void => {
     this.application.uplink.report(error);
-    process.nextTick(() => { if (this.socket?.listenerCount("error")) this.socket._onerror(error); });
+    process.nextTick(() => { if (this.socket?.listenerCount("error")) emitError(this.socket, error); });
   };
 
   /** Opens the socket's channel, or continues it on a new stream or route. */
@@ -210,7 +211,7 @@ export class Connection extends EventEmitter {
 
   private sendEvent(packet: Packet, { volatile = false, timeout }: WriteOptions): void {
     const wantsAck = packet.id !== undefined;
-    if (this.socket && (packet.id ?? 0) >= ACK_IDS) this.socket.nsp._ids = 0;
+    if (this.socket && (packet.id ?? 0) >= ACK_IDS) setNextAckId(this.socket.nsp, 0);
     if (this.channel && (wantsAck || volatile || !this.isRecoverable)) this.push(volatile ? Kind.VOLATILE_EVENT : Kind.EVENT, packet);
     else if (wantsAck) this.acks().ask(packet, timeout);
     else this.publish(toEvent(packet), volatile);

@@ -1,8 +1,8 @@
 import { EventEmitter } from "node:events";
 import type { ServerOptions } from "socket.io";
+import type { EngineMiddleware } from "../internals.js";
 import { warn } from "../nodes.js";
 import type { Connection } from "./connection.js";
-import type { EngineMiddleware } from "./guards.js";
 
 /** The events of Engine.IO that concern HTTP responses, which the nodes write. */
 const UNSUPPORTED = new Set<unknown>(["initial_headers", "headers", "connection_error"]);

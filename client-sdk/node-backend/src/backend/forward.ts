@@ -1,10 +1,10 @@
 import { request as ask, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect, type Server as Listener } from "node:net";
 import type { Duplex } from "node:stream";
-import type { GuardedEngine } from "./guards.js";
+import { guardsOf } from "../internals.js";
 
 /** An engine that listens at the application's own HTTP server. */
-export interface ListeningEngine extends GuardedEngine {
+export interface ListeningEngine {
   handleRequest: (request: IncomingMessage, response: ServerResponse) => void;
   handleUpgrade: (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 }
@@ -22,7 +22,7 @@ export class Passage {
     const to = clients === undefined ? undefined : new URL(clients);
     this.host = to?.hostname ?? "";
     this.port = Number(to?.port ?? 80) || 80;
-    const handle = engine.handleRequest.bind(engine), [cors] = engine.opts?.cors ? engine.middlewares ?? [] : [];
+    const { opts, middlewares } = guardsOf(engine), handle = engine.handleRequest.bind(engine), [cors] = opts.cors ? middlewares : [];
     engine.handleRequest = (request, response) => {
       if (!to) response.writeHead(503, { "content-type": "text/plain" }).end(NOWHERE);
       else if (this.isClosed) response.destroy();

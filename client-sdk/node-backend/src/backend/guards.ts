@@ -1,20 +1,12 @@
 import { ServerResponse, type IncomingMessage } from "node:http";
 import { inspect } from "node:util";
-import type { Server, ServerOptions } from "socket.io";
+import type { Server } from "socket.io";
 import { RoomcastError } from "../errors.js";
+import { corsOf, optionsOf, type EngineGuards, type EngineMiddleware } from "../internals.js";
 import type { Event__Output } from "../protocol/roomcast/v1/Event.js";
 import { RETRY, type Decision } from "./connection.js";
 import { warnOfOptions } from "./options.js";
 import type { HandshakeRequest } from "./request.js";
-
-/** The argument of `io.engine.use`. */
-export type EngineMiddleware = (request: IncomingMessage, response: ServerResponse, next: (error?: unknown) => void) => unknown;
-
-/** The parts of an engine that can reject a client. */
-export interface GuardedEngine {
-  middlewares?: readonly EngineMiddleware[];
-  opts?: Partial<ServerOptions>;
-}
 
 /** Engine.IO's default for `maxHttpBufferSize`. Without another value, only the nodes' limit applies. */
 const DEFAULT_BYTES_MAX = 1e6;
@@ -33,22 +25,22 @@ const reject = (message: string) => new Rejection({ message, about: "" });
 export class Guards {
   /** The server's `maxHttpBufferSize`, if it has set one. */
   bytesMax: number | undefined;
-  private readonly engines: GuardedEngine[] = [];
+  private readonly engines: EngineGuards[] = [];
 
-  constructor(private readonly io: Server, private readonly own: GuardedEngine, private readonly report: (error: RoomcastError) => void) {
-    this.add({ opts: io._opts });
+  constructor(private readonly io: Server, private readonly own: EngineGuards, private readonly report: (error: RoomcastError) => void) {
+    this.add({ middlewares: [], opts: optionsOf(io) });
   }
 
   /** Adds an engine that would have served the clients. */
-  add(engine: GuardedEngine): void {
+  add(engine: EngineGuards): void {
     this.engines.push(engine);
-    const { maxHttpBufferSize = DEFAULT_BYTES_MAX } = engine.opts ?? {};
+    const { maxHttpBufferSize = DEFAULT_BYTES_MAX } = engine.opts;
     if (maxHttpBufferSize !== DEFAULT_BYTES_MAX) this.bytesMax = maxHttpBufferSize;
-    warnOfOptions(engine.opts ?? {});
+    warnOfOptions(engine.opts);
   }
 
   get count(): number {
-    return new Set([...this.engines, this.own].flatMap(({ middlewares = [], opts }) => [...middlewares, opts?.allowRequest])).size;
+    return new Set([...this.engines, this.own].flatMap(({ middlewares, opts }) => [...middlewares, opts.allowRequest])).size;
   }
 
   isTooLarge({ name, args, attachments }: Event__Output): boolean {
@@ -58,12 +50,12 @@ export class Guards {
 
   /** Runs the guards in the order of Engine.IO. Returns nothing if the client has passed them. */
   async check(request: HandshakeRequest): Promise<Decision | undefined> {
-    const engines = [...this.engines, this.own], middlewares = engines.flatMap((engine) => engine.middlewares ?? []);
+    const engines = [...this.engines, this.own], middlewares = engines.flatMap((engine) => engine.middlewares);
     // An engine has its own CORS middleware.
-    const { _corsMiddleware: cors } = this.io as unknown as { _corsMiddleware?: EngineMiddleware };
+    const cors = corsOf(this.io);
     if (cors && this.engines.length === 1) middlewares.unshift(cors);
-    if (request.isPolling && engines.some(({ opts }) => opts?.cors)) middlewares.push(checkOrigin);
-    for (const allowRequest of new Set(engines.flatMap(({ opts }) => opts?.allowRequest ?? []))) {
+    if (request.isPolling && engines.some(({ opts }) => opts.cors)) middlewares.push(checkOrigin);
+    for (const allowRequest of new Set(engines.flatMap(({ opts }) => opts.allowRequest ?? []))) {
       middlewares.push(asMiddleware(allowRequest));
     }
     let response: ServerResponse | undefined;

@@ -1,13 +1,13 @@
 import type { EventEmitter } from "node:events";
 import type { Namespace, Server, Socket } from "socket.io";
 import { AdapterEmitter, bridged, flushBridge } from "../bridge.js";
+import { awaitAdaptersInClose, checkRuntime, expressionsOf, guardsOf, isBuiltIn, namespacesOf, parentsOf } from "../internals.js";
 import { warn } from "../nodes.js";
 import { BackendAdapter } from "./adapter.js";
 import { Application } from "./application.js";
 import { Connection } from "./connection.js";
 import { Engine } from "./engine.js";
 import { Passage, type ListeningEngine } from "./forward.js";
-import type { GuardedEngine } from "./guards.js";
 import { HttpServers } from "./http.js";
 import { checkServer, type RoomcastOptions } from "./options.js";
 import { patternOf } from "./pattern.js";
@@ -32,7 +32,7 @@ export interface RoomcastBackend extends Roomcast {
 /** What `useRoomcast` returns. Unlike its base types, this type can gain members. */
 export interface RoomcastHandle extends RoomcastBackend {
   /**
-   * Makes a closing server wait for work that is not an `async` listener. Returns the work's outcome. Use it also for a
+   * Makes a closing server wait for work that no listener returns as a promise. Returns the work's outcome. Use it also for a
    * listener's work that takes more than 30 seconds.
    */
   waitUntil: <T>(work: PromiseLike<T>) => Promise<T>;
@@ -54,9 +54,11 @@ export interface RoomcastHandle extends RoomcastBackend {
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
+  void checkRuntime(options.adopt ?? false).then((messages) => { messages.forEach(warn); });
   const application = new Application(io, options), bridge = options.bridge ? new AdapterEmitter(options) : undefined;
   // The nodes limit the time for a connect. This timer only removes a client that they never connect.
   io.connectTimeout(45_000);
+  awaitAdaptersInClose(io);
   replaceEngine(application, options.clients, bridge);
   servePatterns(application);
   replaceAdapter(application, bridge);
@@ -75,9 +77,8 @@ async function joinAfter(socket: Socket, rooms: string | string[], after: unknow
 }
 
 function servePatterns({ io, uplink: { namespaces } }: Application): void {
-  const parents = io as unknown as Record<"parentNsps" | "parentNamespacesFromRegExp", Map<unknown, unknown> | undefined>;
-  const expressions = [...parents.parentNamespacesFromRegExp?.keys() ?? []], of = io.of.bind(io);
-  if ((parents.parentNsps?.size ?? 0) > expressions.length) namespaces.serve("/*");
+  const expressions = expressionsOf(io), of = io.of.bind(io);
+  if (parentsOf(io).length > expressions.length) namespaces.serve("/*");
   for (const expression of expressions) namespaces.serve(patternOf(expression));
   io.of = ((name: Parameters<typeof of>[0], listener: Parameters<typeof of>[1]) => {
     if (typeof name === "function" || name instanceof RegExp) namespaces.serve(patternOf(name));
@@ -86,7 +87,7 @@ function servePatterns({ io, uplink: { namespaces } }: Application): void {
 }
 
 function replaceAdapter(application: Application, bridge: AdapterEmitter | undefined): void {
-  const { io } = application, before = [...io._nsps.values()].map((nsp) => [nsp, nsp.adapter] as const);
+  const { io } = application, before = [...namespacesOf(io).values()].map((nsp) => [nsp, nsp.adapter] as const);
   const own = class extends BackendAdapter {
     constructor(nsp: Namespace) {
       super(nsp, application);
@@ -94,7 +95,7 @@ function replaceAdapter(application: Application, bridge: AdapterEmitter | undef
   };
   const adapter = bridge ? bridged(own, bridge, isDropped) : own;
   const warnOfAdapter = () => { warn("roomcast: `io.adapter` has no effect, because useRoomcast provides the adapter"); };
-  if (!["Adapter", "SessionAwareAdapter"].includes(io.adapter()?.name ?? "")) warnOfAdapter();
+  if (!isBuiltIn(io.sockets.adapter)) warnOfAdapter();
   io.adapter(adapter);
   for (const [nsp, replaced] of before) {
     copyListeners(replaced, nsp.adapter);
@@ -115,7 +116,7 @@ function replaceEngine(application: Application, clients: string | undefined, br
   // An engine that listens itself would keep its clients in this process.
   io.bind = (engine) => {
     passages.push(new Passage(engine as ListeningEngine, clients, io.httpServer));
-    application.guards.add(engine as GuardedEngine);
+    application.guards.add(guardsOf(engine as object));
     httpServers.add(io.httpServer);
     application.startup.watch();
     application.reopen();

@@ -1,11 +1,11 @@
 // The options of `useRoomcast`, and the checks of the server's own options.
-import { existsSync, readFileSync } from "node:fs";
-import { createRequire } from "node:module";
-import { join } from "node:path";
 import { inspect } from "node:util";
 import type { Server, ServerOptions } from "socket.io";
+import { Adapter } from "socket.io-adapter";
 import type { BridgeOptions } from "../bridge.js";
+import { checkInternals, guardsOf } from "../internals.js";
 import { warn, type NodesOptions } from "../nodes.js";
+import { versionOf } from "../versions.js";
 import type { Uplink } from "./uplink.js";
 
 export interface RoomcastOptions extends NodesOptions, BridgeOptions {
@@ -71,13 +71,15 @@ const IGNORED: Record<string, [unknown, string?]> = {
 
 /** Throws if the package cannot work with this server. */
 export function checkServer(io: Server, options: RoomcastOptions): void {
-  const version = versionOf(io), [major, minor = 0] = version?.split(".").map(Number) ?? [];
-  // A bundled server has no package.json. `_opts` exists since 4.6.
-  if (!("_opts" in Object(io)) || (version !== undefined && (major !== 4 || minor < 6))) {
+  const version = versionOf("socket.io", io), [major, minor = 0] = version?.split(".").map(Number) ?? [];
+  // A bundled server has no package.json. `serverSideEmitWithAck` exists since 4.6.
+  if (version === undefined ? !("serverSideEmitWithAck" in Object(io)) : major !== 4 || minor < 6) {
     const found = version === undefined ? "an older version, or not a Server" : `socket.io ${version}`;
     throw new Error(`useRoomcast: expected a Server of socket.io 4.7 or a later 4.x, but this is ${found}`);
   }
   if (major === 4 && minor === 6) warn(`roomcast: socket.io ${String(version)} is not supported; expected: 4.7 or later`);
+  checkInternals("useRoomcast", io.sockets, Adapter);
+  if (io.engine as unknown) guardsOf(io.engine);
   const encode = io.encoder.encode.bind(io.encoder) as (packet: object) => unknown[];
   if (encode({ type: 2, nsp: "/", data: ["a"] })[0] !== '2["a"]') {
     throw new Error("useRoomcast: remove the server's option `parser`, and use the nodes' setting `parser` instead");
@@ -87,18 +89,6 @@ export function checkServer(io: Server, options: RoomcastOptions): void {
     throw new Error(`useRoomcast: \`gracePeriodMs\` is ${inspect(gracePeriodMs)}; expected: a finite number that is not negative`);
   }
   for (const name of Object.keys(options)) if (!OWN_OPTIONS.has(name)) warn(`roomcast: useRoomcast has no option \`${name}\``);
-}
-
-/** Finds the version of the copy of socket.io that created a server. A framework may bring its own. */
-function versionOf(io: object): string | undefined {
-  for (const [file, module] of Object.entries(createRequire(process.execPath).cache)) {
-    if (!/socket\.io[^/\\]*[/\\](dist|lib)[/\\]index\.js$/.test(file)) continue;
-    const exported = module?.exports as { Server?: unknown } | undefined, server = exported?.Server ?? exported;
-    const manifest = join(file, "../../package.json");
-    if (typeof server !== "function" || !server.prototype || !(io instanceof server) || !existsSync(manifest)) continue;
-    return (JSON.parse(readFileSync(manifest, "utf8")) as { version?: string }).version;
-  }
-  return undefined;
 }
 
 export function warnOfOptions(options: Partial<ServerOptions>): void {

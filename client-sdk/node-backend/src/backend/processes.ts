@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { RoomcastError } from "../errors.js";
+import { emitFromServer, namespacesOf } from "../internals.js";
 import { ownSockets, read } from "../own.js";
 import type { BackendEvent__Output } from "../protocol/roomcast/v1/BackendEvent.js";
 import type { _roomcast_v1_Done_Answer as Answer } from "../protocol/roomcast/v1/Done.js";
@@ -8,6 +9,7 @@ import { eventBytes, RETRY_PAUSE_MS, retryPause, within } from "../sending.js";
 import { encode, type NamedEvent } from "../text.js";
 import type { Application } from "./application.js";
 import { ExpiringMap } from "./expiring.js";
+import { HANDSHAKES, type SocketKey } from "./handshakes.js";
 import type { Call } from "./link.js";
 import type { Result } from "./operations.js";
 import { isDropped } from "./quiet.js";
@@ -94,12 +96,15 @@ export class Processes {
   }
 
   private handle({ namespace, from, event, wantsAnswer }: BackendEvent__Output, done: (ack?: Answer) => void): void {
-    const { io, uplink, connections } = this.application, nsp = uplink.isOwn(from) ? undefined : io._nsps.get(namespace);
+    const { io, uplink, connections, handshakes } = this.application, nsp = uplink.isOwn(from) ? undefined : namespacesOf(io).get(namespace);
     if (!wantsAnswer || !nsp) done(ABSENT);
     if (!nsp || !event) return;
     const args = read(event);
     if (event.name === RESUMED) void this.ended(namespace, String(args[0]), Number(args[1])).then(() => { done(ABSENT); });
-    else if (event.name === DIED) {
+    else if (event.name === HANDSHAKES) {
+      const found = encode(["", handshakes.lookUp(namespace, args[0] as SocketKey[])]);
+      done(eventBytes(found) <= BYTES_MAX ? found : ABSENT);
+    } else if (event.name === DIED) {
       uplink.routes.giveUp(Number(args[0]));
       void Promise.resolve(connections.handlersRunning).then(() => uplink.committed()).then(() => { done(ABSENT); });
     } else if (event.name === ENDED) connections.end(connections.get(String(args[0])), "ping timeout");
@@ -115,7 +120,7 @@ export class Processes {
         if (!fits) uplink.report(new RoomcastError("too_large", `the acknowledgement of ${JSON.stringify(event.name)} has more than 7 MiB`));
         done(fits ? ack : undefined);
       };
-      nsp._onServerSideEmit([event.name, ...args, ...(wantsAnswer ? [acknowledge] : [])]);
+      emitFromServer(nsp, [event.name, ...args, ...(wantsAnswer ? [acknowledge] : [])]);
     }
   }
 }

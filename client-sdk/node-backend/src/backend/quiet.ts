@@ -1,7 +1,8 @@
 // Drops the operations of handlers that run although their client stays connected: `connection` for a socket that this
 // process takes over, and `disconnect` for a socket that goes to another process.
-import { AsyncLocalStorage, executionAsyncResource } from "node:async_hooks";
+import { AsyncLocalStorage } from "node:async_hooks";
 import type { BroadcastOptions } from "socket.io-adapter";
+import { isAwaitedByMarked, isInInterval, marked } from "../internals.js";
 
 interface Scope {
   /** After the `connection` handlers have returned, only "own events" are dropped. */
@@ -11,10 +12,6 @@ interface Scope {
 
 const scopes = new AsyncLocalStorage<Scope>();
 const QUIET_MS = 1000;
-const FRAMES_MAX = 100;
-const MARKER = "roomcast:quiet";
-/** The function's name is a string, so that a minifier keeps it. */
-const marked = { [MARKER]: async (result: unknown) => await result }[MARKER];
 
 /**
  * Runs `connection` handlers, and drops their events for one second. Work that they start without awaiting it may serve other
@@ -50,24 +47,12 @@ export function isDropped(isEvent: boolean, target?: string | BroadcastOptions):
   const scope = scopes.getStore();
   if (!scope || scope.drops === "nothing") return false;
   if (scope.drops === "everything") return true;
-  return isEvent && (scope.drops === "events" || (namesSocket(target, scope) && !isInInterval()) || isAwaitedByHandler());
+  // Everything that a handler starts inherits its scope, including the work that it does not await.
+  return isEvent && (scope.drops === "events" || (namesSocket(target, scope) && !isInInterval()) || isAwaitedByMarked());
 }
 
 function namesSocket(target: string | BroadcastOptions | undefined, { socket }: Scope): boolean {
   if (socket === undefined) return false;
   if (typeof target !== "object") return target === socket;
   return target.except?.has(socket) === true || (target.rooms.size === 1 && target.rooms.has(socket));
-}
-
-function isInInterval(): boolean {
-  return Boolean((executionAsyncResource() as { _repeat?: unknown })._repeat);
-}
-
-/** Everything that a handler starts inherits its scope. Only V8's asynchronous stack trace shows what the handler awaits. */
-function isAwaitedByHandler(): boolean {
-  const { stackTraceLimit } = Error;
-  Reflect.set(Error, "stackTraceLimit", FRAMES_MAX);
-  const trace: { stack?: unknown } = new Error();
-  Reflect.set(Error, "stackTraceLimit", stackTraceLimit);
-  return String(trace.stack).includes(MARKER);
 }

@@ -10,6 +10,7 @@ import { privateRoom, visible } from "../rooms.js";
 import { retryAfterOf, retryPause, within } from "../sending.js";
 import type { Application } from "./application.js";
 import { chunks } from "./batches.js";
+import type { SocketKey } from "./handshakes.js";
 import { NAMES_MAX } from "./membership.js";
 import type { Uplink } from "./uplink.js";
 
@@ -20,26 +21,37 @@ const PERMANENT = new Set([status.INVALID_ARGUMENT, status.UNAUTHENTICATED, stat
 type Listed = RemoteSocket__Output & { location: Page["locations"][number] | undefined };
 
 /** Returns the connected sockets of other processes, in the form that Socket.IO expects of an adapter. */
-export function remoteSockets(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
-  const reading = readRemote(application, namespace, target);
+export function remoteSockets(
+  application: Application, namespace: string, target: Required<Target>, withHandshakes = false,
+): Promise<{ id: string }[]> {
+  const reading = readRemote(application, namespace, target, withHandshakes);
   application.reads.add(reading);
   return reading.finally(() => application.reads.delete(reading));
 }
 
-async function readRemote(application: Application, namespace: string, target: Required<Target>): Promise<{ id: string }[]> {
-  const { uplink, connections, admissions } = application, except = new Set(target.except);
+async function readRemote(application: Application, namespace: string, target: Required<Target>, withHandshakes: boolean): Promise<{ id: string }[]> {
+  const { uplink, connections, admissions, handshakes } = application, except = new Set(target.except);
   // An operation without effect. After it, our node has everything that any process had committed before.
   const nobody = [privateRoom("")];
   await within(DEADLINE_MS, uplink.operations.request({ namespace, socketsLeave: { target: { rooms: nobody }, rooms: nobody } }, "background"));
-  const listed = await listSockets(uplink, namespace, target.rooms);
+  const all = await listSockets(uplink, namespace, target.rooms);
   if (uplink.isClosed) uplink.report(new RoomcastError("closed", "fetchSockets lacks the sockets of other processes: the server is closed"));
-  return listed.flatMap(({ id, data, rooms, connected, location }): { id: string }[] => {
-    if (!connected || rooms.some((room) => except.has(room)) || admissions.entering.has(id)) return [];
+  const listed = all.filter(({ connected, rooms }) => connected && !rooms.some((room) => except.has(room)));
+  const keyOf = ({ id, location }: Listed): SocketKey => [id, location?.connection ?? 0];
+  const ownOf = ({ id, location }: Listed) => {
     const own = connections.get(id);
+    return own && own.generation >= (location?.connection ?? 0) ? own : undefined;
+  };
+  const isRemote = (socket: Listed) => {
+    const { id, location } = socket, isOnDeadNode = location && uplink.hasChannels && uplink.routes.isDead(location.nodeId);
+    return !admissions.entering.has(id) && !ownOf(socket) && !connections.hasEnded(id, location?.connection) && !isOnDeadNode;
+  };
+  if (withHandshakes) await handshakes.fetch(namespace, listed.filter(isRemote).map(keyOf));
+  return listed.flatMap((socket): { id: string }[] => {
+    const { id, rooms, data } = socket, own = admissions.entering.has(id) ? undefined : ownOf(socket);
     // Without a channel, `socket.rooms` lacks the changes of other services.
-    if (own && own.generation >= (location?.connection ?? 0)) return own.socket && own.isConnected && !own.channel ? [own.socket] : [];
-    if (connections.hasEnded(id, location?.connection) || (location && uplink.hasChannels && uplink.routes.isDead(location.nodeId))) return [];
-    const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: {} };
+    if (!isRemote(socket)) return own?.socket && own.isConnected && !own.channel ? [own.socket] : [];
+    const details = { id, rooms: visible(rooms), data: data ? JSON.parse(data) as unknown : {}, handshake: handshakes.of(keyOf(socket)) };
     return [details];
   });
 }

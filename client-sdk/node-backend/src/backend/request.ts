@@ -1,9 +1,10 @@
 import { IncomingMessage } from "node:http";
 import { Socket } from "node:net";
+import { withQuery } from "../internals.js";
 import type { Handshake__Output } from "../protocol/roomcast/v1/Handshake.js";
 
 /** The first request of a client's connection, as the node has told it: for middlewares that read headers. */
-export type HandshakeRequest = IncomingMessage & { _query: Record<string, string>; isPolling: boolean };
+export type HandshakeRequest = IncomingMessage & { transportName: string; isPolling: boolean };
 
 /** `isWebSocket` is undefined if the node does not report the transport. */
 export function requestOf(handshake: Handshake__Output | null, path: string, isWebSocket: boolean | undefined): HandshakeRequest {
@@ -26,5 +27,5 @@ export function requestOf(handshake: Handshake__Output | null, path: string, isW
   request.method = "GET";
   request.url = `${path}/?${new URLSearchParams(query).toString()}`;
   request.complete = true;
-  return Object.assign(request, { _query: query, isPolling: isWebSocket === false });
+  return Object.assign(withQuery(request, query), { transportName: query.transport ?? "polling", isPolling: isWebSocket === false });
 }

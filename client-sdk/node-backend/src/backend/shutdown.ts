@@ -19,7 +19,7 @@ const LEAVE_MS = 9000;
 const LAST_EVENTS_MS = 300;
 /** How long the cluster may take for each of the other steps. */
 const CLUSTER_MS = 5000;
-/** How long handlers that are not `async` functions may pause before their next emit. */
+/** How long handlers that return no promise may pause before their next emit. */
 const LINGER_MS = 100;
 const POLL_MS = 5;
 export const SHUTTING_DOWN = "server shutting down";

@@ -1,6 +1,7 @@
 // Decides when a server gets its first clients (README.md, "Starting").
 import type { Server as Listener } from "node:net";
-import type { Namespace, Server } from "socket.io";
+import type { Server } from "socket.io";
+import { middlewaresOf, namespacesOf, parentsOf } from "../internals.js";
 import { warn } from "../nodes.js";
 
 /** How long a server may take to get its first middleware or `connection` handler, and to listen after that. */
@@ -89,13 +90,13 @@ export class Startup {
 
 /** Counts the middlewares and `connection` handlers of all namespaces. */
 function setupOf(io: Server): { hasHandler: boolean; functions: number } {
-  const parents = [...(io as unknown as { parentNsps: Map<unknown, Namespace & { children: Set<Namespace> }> }).parentNsps.values()];
+  const parents = parentsOf(io);
   // A child has copies of its parent's functions, and appears whenever a client asks for it.
-  const declared = [...io._nsps.values()].filter((nsp) => !parents.some(({ children }) => children.has(nsp)));
+  const declared = [...namespacesOf(io).values()].filter((nsp) => !parents.some(({ children }) => children.has(nsp)));
   let [handlers, middlewares] = [0, 0];
   for (const nsp of [...declared, ...parents]) {
     handlers += nsp.listenerCount("connection") + nsp.listenerCount("connect");
-    middlewares += (nsp as unknown as { _fns: unknown[] })._fns.length;
+    middlewares += middlewaresOf(nsp).length;
   }
   return { hasHandler: handlers > 0, functions: handlers + middlewares };
 }

@@ -1,6 +1,7 @@
 import type { Namespace, Socket } from "socket.io";
 import { Adapter, MessageType, type BroadcastOptions, type Room, type Session } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
+import { emitFromServer, takeAckId } from "../internals.js";
 import { ownSockets } from "../own.js";
 import type { Echo } from "./channel.js";
 import { orEmpty } from "./codec.js";
@@ -66,7 +67,7 @@ export class NamespaceAdapter extends Adapter implements Member {
 
   /** Socket.IO expects one call of `counted` per server, also for a local broadcast. */
   override broadcastWithAck(packet: Packet, options: BroadcastOptions, counted: (clients: number) => void, ack: Ack): void {
-    packet.id = this.nsp._ids++;
+    packet.id = takeAckId(this.nsp);
     const data: Broadcast = { packet, opts: toSelector(options) };
     if (options.flags?.local) {
       counted(this.delivery.direct(data, ack));
@@ -194,7 +195,7 @@ export class NamespaceAdapter extends Adapter implements Member {
       this.delivery.remote(broadcast, offset);
       return;
     }
-    broadcast.packet.id = this.nsp._ids++;
+    broadcast.packet.id = takeAckId(this.nsp);
     const clientCount = this.delivery.remote(broadcast, offset, (packet) => {
       this.send({ type: MessageType.BROADCAST_ACK, data: { requestId, packet } });
     });
@@ -214,7 +215,7 @@ export class NamespaceAdapter extends Adapter implements Member {
       if (requestId !== undefined) this.send({ type: MessageType.SERVER_SIDE_EMIT_RESPONSE, data: { requestId, packet } });
       requestId = undefined;
     };
-    this.nsp._onServerSideEmit((requestId === undefined ? args : [...args, ack]) as [string, ...unknown[]]);
+    emitFromServer(this.nsp, requestId === undefined ? args : [...args, ack]);
   }
 
   private request(id: string, message: Message): void {

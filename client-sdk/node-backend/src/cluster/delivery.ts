@@ -1,5 +1,6 @@
 import type { Namespace, Socket } from "socket.io";
 import { MessageType, type Adapter } from "socket.io-adapter";
+import { encodeFrames, noteBroadcast, optionsOf } from "../internals.js";
 import { ownSockets } from "../own.js";
 import type { Channel } from "./channel.js";
 import { SendQueue, type Frames, type Slot } from "./queue.js";
@@ -7,10 +8,6 @@ import { isReplayed, selects, toOptions, type Broadcast, type ChannelRecord, typ
 
 export type Ack = (...values: unknown[]) => void;
 interface Pending { broadcast: Broadcast; slots: Map<Socket, Slot | undefined> }
-
-/** The private members of Socket.IO that its own adapters use. */
-interface SocketInternals { acks: Map<number, Ack>; notifyOutgoingListeners: (packet: Packet) => void }
-interface AdapterInternals { _encode: (packet: Packet, options: object) => unknown[] }
 
 const NOTHING: Frames = { frames: [], options: undefined };
 
@@ -35,7 +32,7 @@ export class Delivery {
   }
 
   hasOffset(broadcast: Broadcast): boolean {
-    return Boolean(this.nsp.server._opts.connectionStateRecovery) && isReplayed(broadcast);
+    return Boolean(optionsOf(this.nsp.server).connectionStateRecovery) && isReplayed(broadcast);
   }
 
   /** Sends a recovered socket the events that it missed during the middlewares, and the pending broadcasts. */
@@ -95,10 +92,7 @@ export class Delivery {
     const sockets = ownSockets(this.adapter, toOptions(opts));
     // Listeners run last: if one emits, its event is later in the log, and must be later on every connection.
     for (const socket of sockets) if (!opts.flags?.volatile || socket.conn.transport.writable) write(socket);
-    for (const socket of sockets as unknown as SocketInternals[]) {
-      if (ack && packet.id !== undefined) socket.acks.set(packet.id, ack);
-      socket.notifyOutgoingListeners(packet);
-    }
+    for (const socket of sockets) noteBroadcast(socket, packet, ack);
     return sockets.length;
   }
 
@@ -113,6 +107,6 @@ export class Delivery {
 
   private encode(packet: Packet, compress?: boolean): Frames {
     const options = { preEncoded: true, compress };
-    return { frames: (this.adapter as unknown as AdapterInternals)._encode({ ...packet, nsp: this.nsp.name }, options), options };
+    return { frames: encodeFrames(this.adapter, { ...packet, nsp: this.nsp.name }, options), options };
   }
 }

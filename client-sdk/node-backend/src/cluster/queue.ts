@@ -1,12 +1,6 @@
 import type { Socket } from "socket.io";
+import { engineSocketOf, type EngineSocket } from "../internals.js";
 import type { Backlog } from "./backlog.js";
-
-/** The parts of an Engine.IO socket that the queue uses. */
-interface Connection {
-  readyState: string;
-  write: (data: unknown, options?: object) => unknown;
-  close: (discard?: boolean) => void;
-}
 
 export interface Frames { frames: unknown[]; options: object | undefined }
 
@@ -30,14 +24,14 @@ export class SendQueue {
   last: Slot | undefined;
   private closeRequested = false;
   private overflowed = false;
-  private readonly write: Connection["write"];
-  private readonly close: Connection["close"];
+  private readonly write: EngineSocket["write"];
+  private readonly close: EngineSocket["close"];
 
-  static of({ conn }: Socket, backlog: Backlog): SendQueue {
-    return queues.get(conn) ?? new SendQueue(conn, backlog);
+  static of(socket: Socket, backlog: Backlog): SendQueue {
+    return queues.get(socket.conn) ?? new SendQueue(engineSocketOf(socket), backlog);
   }
 
-  private constructor(private readonly connection: Connection, private readonly backlog: Backlog) {
+  private constructor(private readonly connection: EngineSocket, private readonly backlog: Backlog) {
     queues.set(connection, this);
     this.write = connection.write.bind(connection);
     this.close = connection.close.bind(connection);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Namespace } from "socket.io";
 import { MessageType, type Room } from "socket.io-adapter";
 import { reaches, sameLog } from "../follower.js";
+import { optionsOf } from "../internals.js";
 import type { Hub } from "./hub.js";
 import type { Journal } from "./journal.js";
 import { isReplayed, selects, type ChannelRecord, type Entry, type Message, type SavedSession } from "./records.js";
@@ -51,7 +52,7 @@ export class Recovery {
       const heartbeat = saved.uid === undefined ? undefined : await journal.newest(`server:${saved.uid}`);
       leftAt = heartbeat ? Math.max(leftAt, heartbeat.at + hub.settings.heartbeatInterval) : channel.time;
     }
-    if (channel.time - leftAt > (nsp.server._opts.connectionStateRecovery?.maxDisconnectionDuration ?? 0)) return undefined;
+    if (channel.time - leftAt > (optionsOf(nsp.server).connectionStateRecovery?.maxDisconnectionDuration ?? 0)) return undefined;
 
     const from = new Map(saved.silences).get(offset) ?? offset, { since = from } = saved;
     if (!reaches(channel.position, found.offset) && !await channel.sync()) return undefined;

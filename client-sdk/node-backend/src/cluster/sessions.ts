@@ -2,6 +2,7 @@ import type { Namespace, Socket } from "socket.io";
 import type { Session } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
 import { isOffset } from "../follower.js";
+import { endSocket, privateIdOf } from "../internals.js";
 import { isEncodable } from "../sending.js";
 import type { Hub } from "./hub.js";
 import type { ChannelRecord, Entry, SavedSession, Silence } from "./records.js";
@@ -55,7 +56,7 @@ export class Sessions {
 
   /** Starts to save a socket's session. Returns the events that a recovered socket has missed during the middlewares. */
   connect(socket: Socket): unknown[][] {
-    const { pid } = socket as unknown as { pid?: string }, { position } = this.hub.channel;
+    const pid = privateIdOf(socket), { position } = this.hub.channel;
     if (!pid) return [];
     const recovery = this.arriving.get(socket.id), rooms = new Set(socket.rooms);
     const missed = socket.recovered ? recovery?.replay(rooms, this.pending) ?? "gap" : [];
@@ -150,7 +151,7 @@ export class Sessions {
   /** Closes a connection as if the network had failed, and does not save the socket's session. */
   drop(socket: Socket): void {
     this.live.delete(socket.id);
-    socket._onclose("transport close");
+    endSocket(socket);
     socket.conn.close(true);
   }
 
