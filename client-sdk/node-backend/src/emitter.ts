@@ -9,7 +9,7 @@ import type { NodesOptions } from "./nodes.js";
 import { Outbox } from "./outbox.js";
 import { read } from "./own.js";
 import { isJoinable } from "./rooms.js";
-import { eventBytes, isEncodable } from "./sending.js";
+import { eventBytes, flushedNamespace, isEncodable } from "./sending.js";
 import { encode } from "./text.js";
 
 export interface EmitterOptions extends NodesOptions, BacklogOptions {
@@ -120,17 +120,19 @@ export class Emitter<Events extends EventsMap = EventsMap> {
     );
   }
 
-  /**
-   * Resolves when every operation so far is committed, or was reported as failed. That includes the operations of all other
-   * namespaces. A wait of more than five seconds is a process warning.
-   */
-  async flush(): Promise<void> {
-    await this.relay?.flush();
-    await this.outbox.flush();
+  /** Resolves when every operation so far is committed, or was reported as failed. A wait of five seconds is a process warning. */
+  flush(): Promise<void>;
+  /** Waits only for one namespace, such as `/chat`. */
+  // eslint-disable-next-line @typescript-eslint/unified-signatures -- an optional parameter would not fit every listener's type
+  flush(namespace: string): Promise<void>;
+  async flush(argument?: unknown): Promise<void> {
+    const { outbox, relay } = this, namespace = flushedNamespace(argument);
+    await relay?.flush();
+    await Promise.all([outbox.flush(namespace), relay && outbox.flush(relay.channel)]);
   }
 
   async close(): Promise<void> {
-    await this.flush();
+    do await this.flush(); while (!this.outbox.isIdle);
     this.outbox.disconnect();
   }
 

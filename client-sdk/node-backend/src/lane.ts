@@ -1,6 +1,7 @@
 // The jobs of one namespace in an outbox.
 import type { Call } from "./cluster/caller.js";
 import { RoomcastError } from "./errors.js";
+import { Progress } from "./progress.js";
 import type { PublishRequest } from "./protocol/roomcast/v1/PublishRequest.js";
 import { describe, eventBytes, type Rejection } from "./sending.js";
 import type { Wait } from "./waits.js";
@@ -37,6 +38,7 @@ export class Lane implements Wait {
   reason: string | undefined;
   /** Whether its last attempt has failed temporarily. */
   isRejected = false;
+  readonly progress = new Progress();
   private jobs: Job[] = [];
   private lastRemoval: Operation | undefined;
   private fullSince: number | undefined;
@@ -112,6 +114,25 @@ export class Lane implements Wait {
     for (const job of dropped) job.done(error);
     return true;
   }
+}
+
+/** Makes a job call `end` after it is done, or after all of its replacements are. */
+export function withEnd(job: Job, end: () => void): Job {
+  let remaining = 1;
+  const finishing = (done: Job["done"]) => (outcome: Outcome) => {
+    done(outcome);
+    if (!--remaining) end();
+  };
+  const track = ({ publish, done, replace }: Publish): Publish => ({
+    publish,
+    done: finishing(done),
+    replace: replace && (() => {
+      const parts = replace();
+      remaining += parts.length - 1;
+      return parts.map(track);
+    }),
+  });
+  return "call" in job ? { ...job, done: finishing(job.done) } : track(job);
 }
 
 export function sizeOf({ publish: { event, target } }: Publish): number {

@@ -1,8 +1,9 @@
 import { randomBytes } from "node:crypto";
 import { Caller, type Call } from "./cluster/caller.js";
 import { RoomcastError } from "./errors.js";
-import { Lane, LARGE_BYTES, sizeOf, type Job, type Operation, type Publish } from "./lane.js";
+import { Lane, LARGE_BYTES, sizeOf, withEnd, type Job, type Operation, type Publish } from "./lane.js";
 import type { NodesOptions } from "./nodes.js";
+import { Progress } from "./progress.js";
 import type { PublishBatchResponse__Output } from "./protocol/roomcast/v1/PublishBatchResponse.js";
 import { BATCH_BYTES_MAX, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "./sending.js";
 import { WaitReporter } from "./waits.js";
@@ -39,7 +40,7 @@ export class Outbox {
   private readonly woken = new Set<Lane>();
   private readonly pauses = new Map<Lane, NodeJS.Timeout>();
   private readonly reporter = new WaitReporter(() => [...this.lanes.values()]);
-  private readonly flushes: (() => void)[] = [];
+  private readonly progress = new Progress();
 
   constructor(options: NodesOptions) {
     [this.caller, this.retrier] = [new Caller(options), new Caller(options)];
@@ -55,7 +56,15 @@ export class Outbox {
       this.wake(lane);
       this.reporter.watch();
     }
-    lane.push(job);
+    const { progress } = lane, own = progress.begin(), overall = this.progress.begin();
+    lane.push(withEnd(job, () => {
+      progress.end(own);
+      this.progress.end(overall);
+    }));
+  }
+
+  get isIdle(): boolean {
+    return this.progress.isIdle;
   }
 
   /** Whether the last attempt to reach a node or this namespace has failed. */
@@ -63,8 +72,10 @@ export class Outbox {
     return this.caller.retrying || this.lanes.get(namespace)?.isRejected === true;
   }
 
-  async flush(): Promise<void> {
-    while (this.lanes.size) await new Promise<void>((resolve) => this.flushes.push(resolve));
+  /** Resolves after the jobs so far are done, by default in all namespaces. */
+  flush(namespace?: string): Promise<void> {
+    const progress = namespace === undefined ? this.progress : this.lanes.get(namespace)?.progress;
+    return progress ? new Promise((resolve) => { progress.after(resolve); }) : Promise.resolve();
   }
 
   /** Closes the connections. The next job opens a new one. */
@@ -104,7 +115,6 @@ export class Outbox {
         });
       }
     }
-    if (!this.lanes.size) for (const resolve of this.flushes.splice(0)) resolve();
   }
 
   private async operate(pool: Pool, lane: Lane, job: Operation): Promise<void> {

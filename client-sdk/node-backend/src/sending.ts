@@ -36,6 +36,11 @@ export function retryPause(usualMs: number, retryAfterMs = 0): number {
   return Math.max(usualMs, Math.ceil(retryAfterMs * (1 + Math.random() / 2)));
 }
 
+/** The argument of `flush`. That function also serves as a listener, whose arguments must not select a namespace. */
+export function flushedNamespace(argument: unknown): string | undefined {
+  return typeof argument === "string" && argument.startsWith("/") ? argument : undefined;
+}
+
 /** The retry time of a failed call in milliseconds, or 0. */
 export function retryAfterOf(error: ServiceError | null): number {
   return Number(error?.metadata.get("grpc-retry-pushback-ms")[0]) || 0;

@@ -55,9 +55,10 @@ test("an arriving namespace is reported and delays no other namespace", async (t
   await cluster.backup();
   await cluster.restore("--split");
   await until(async () => (await post(nodes, "open-namespaces", { namespaces: ["/other"], force: true })).ok);
-  const io = await application(t, (io) => io.of("/other").on("connection", (socket) => socket.on("work", (n, ack) => {
+  const io = await application(t, (io, { flush }) => io.of("/other").on("connection", (socket) => socket.on("work", async (n, ack) => {
     io.of("/arriving").emit("n", n);
     socket.nsp.emit("n", n);
+    await flush("/other");
     ack();
   })), { nodes, onError: () => undefined });
   io.of("/arriving").emit("n", "first");

@@ -128,6 +128,19 @@ test("a busy namespace without a response delays no quiet namespace", async (t) 
   assert.match(w.warnings.join(), /"\/busy" have waited for 5 seconds \(no node has responded\)$/);
 });
 
+test("a flush waits for the earlier operations of its namespace, or else of all namespaces", async (t) => {
+  const w = world(t), emitter = w.emitter(), flushed = [];
+  w.states.set("/full", FULL).set("/later", FULL);
+  for (const name of ["/full", "/quiet"]) emitter.of(name).emit("event");
+  for (const argument of ["/full", "/quiet", undefined, "SIGTERM"]) void emitter.flush(argument).then(() => flushed.push(argument));
+  await w.pass();
+  assert.deepEqual(flushed.splice(0), ["/quiet"]);
+  emitter.of("/later").emit("event");
+  w.states.delete("/full");
+  await w.pass(6250);
+  assert.deepEqual(flushed.sort(), ["/full", "SIGTERM", undefined]);
+});
+
 test("only the first namespace of a rejected batch waits for the retry time", async (t) => {
   const w = world(t), emitter = w.emitter();
   for (const name of [w.gate = "/first", "/second"]) emitter.of(name).emit("event");

@@ -3,6 +3,7 @@ import type { Namespace, Server, Socket } from "socket.io";
 import { AdapterEmitter, bridged, flushBridge } from "../bridge.js";
 import { awaitAdaptersInClose, checkRuntime, expressionsOf, guardsOf, isBuiltIn, namespacesOf, parentsOf } from "../internals.js";
 import { warn } from "../nodes.js";
+import { flushedNamespace } from "../sending.js";
 import { BackendAdapter } from "./adapter.js";
 import { Application } from "./application.js";
 import { Connection } from "./connection.js";
@@ -31,6 +32,8 @@ export interface RoomcastBackend extends Roomcast {
 
 /** What `useRoomcast` returns. Unlike its base types, this type can gain members. */
 export interface RoomcastHandle extends RoomcastBackend {
+  /** With a namespace, such as `/chat`, it waits for no other namespace. */
+  flush: RoomcastBackend["flush"] & ((namespace: string) => Promise<void>);
   /**
    * Makes a closing server wait for work that no listener returns as a promise. Returns the work's outcome. Use it also for a
    * listener's work that takes more than 30 seconds.
@@ -67,7 +70,8 @@ export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandl
     return application.uplink.ready();
   };
   const waitUntil = <T>(work: PromiseLike<T>) => Promise.resolve(work).finally(application.declaredWork.start());
-  return { ready, flush: () => application.uplink.committed(), joinAfter, waitUntil };
+  const flush = (argument?: unknown) => application.uplink.committed(flushedNamespace(argument));
+  return { ready, flush, joinAfter, waitUntil };
 }
 
 async function joinAfter(socket: Socket, rooms: string | string[], after: unknown): Promise<{ complete: boolean }> {

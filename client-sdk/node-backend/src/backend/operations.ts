@@ -1,3 +1,4 @@
+import { Progress } from "../progress.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Operation } from "../protocol/roomcast/v1/Operation.js";
 import type { Result__Output } from "../protocol/roomcast/v1/Result.js";
@@ -5,7 +6,6 @@ import { describe, eventBytes, exceedsShare, PASSING, RETRY_PAUSE_MS, retryPause
 import { WaitReporter, type Wait } from "../waits.js";
 import { batches } from "./batches.js";
 import type { Link } from "./link.js";
-import { Progress } from "./progress.js";
 
 export type Result = Result__Output;
 /**

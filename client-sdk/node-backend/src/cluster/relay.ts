@@ -22,7 +22,7 @@ export class Relay {
   private checkedAt = 0;
   private timer: NodeJS.Timeout | undefined;
 
-  constructor(private readonly outbox: Outbox, private readonly channel: string, private readonly options: BacklogOptions) {
+  constructor(private readonly outbox: Outbox, readonly channel: string, private readonly options: BacklogOptions) {
     this.backlog = new Backlog(options, () => outbox.isStalled(channel));
   }
 

@@ -31,6 +31,8 @@ new Server().adapter(createAdapter({ ...adapter, onError, bridge: true, queueByt
 const fullMock: RoomcastBackend = { ...mock, flush: () => Promise.resolve(), joinAfter: () => Promise.resolve({ complete: true }) };
 for (const roomcast of [fullMock, useRoomcast(new Server(), { ...backend, onError, bridge: true, channel: "/chat" })]) await roomcast.flush();
 
+for (const flush of [useRoomcast(new Server(), backend).flush, emitter.flush.bind(emitter)]) await Promise.resolve(1).then(flush);
+
 // Since 6f87ef0.
 const handleMock: RoomcastHandle = { ...fullMock, waitUntil: (work) => Promise.resolve(work) };
 for (const roomcast of [handleMock, useRoomcast(new Server(), { ...backend, waitForListen: true, gracePeriodMs: 1000 })]) {

@@ -7,6 +7,10 @@ export class Progress {
   /** Callbacks by the number of the step that they follow. */
   private readonly waiting = new Map<number, (() => void)[]>();
 
+  get isIdle(): boolean {
+    return !this.open.size;
+  }
+
   /** Returns the number of the new step. */
   begin(): number {
     this.open.add(++this.last);
