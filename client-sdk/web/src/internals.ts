@@ -5,6 +5,7 @@ import { RoomcastError } from "./errors.js";
 interface Decoder {
   opts?: object;
   add(data: unknown): void;
+  on(name: "decoded", listener: (packet: { data?: unknown }) => void): void;
 }
 
 /** The parser's own limits are 100, but another user can publish 4,096 arguments, and a history page adds to their depth. */
@@ -15,8 +16,14 @@ const PROBE_SIZE = 200;
 const decoderOf = (socket: Socket) => (socket.io as unknown as { decoder?: Decoder }).decoder;
 
 /** `socket.io-client` has no option for these limits. Other parsers, and socket.io-parser before 4.2.6, have no `opts`. */
-export function raiseParserLimits(socket: Socket): void {
-  Object.assign(decoderOf(socket)?.opts ?? {}, PARSER_LIMITS);
+export function setParserLimits(socket: Socket, parser: unknown): void {
+  const decoder = decoderOf(socket);
+  Object.assign(decoder?.opts ?? {}, PARSER_LIMITS);
+  if (parser) return;
+  // Early versions have no limit, and overflow the stack outside any handler. An exception here is a parse error instead.
+  decoder?.on("decoded", ({ data }) => {
+    if (Array.isArray(data) && data.length > PARSER_LIMITS.maxPayloadElements) throw new RangeError("too many arguments");
+  });
 }
 
 /** The socket would send no DISCONNECT before the response to its CONNECT, and the session would stay in its rooms. */
@@ -36,7 +43,7 @@ export function checkInternals(url: string, parser: unknown): void {
   if (!decoder) fail("Manager.decoder");
   // The application's own parser has its own limits.
   if (parser) return;
-  raiseParserLimits(socket);
+  setParserLimits(socket, parser);
   try {
     decoder?.add(`51-["",${"0,".repeat(PROBE_SIZE)}${"[".repeat(PROBE_SIZE)}{"_placeholder":true,"num":0}${"]".repeat(PROBE_SIZE)}]`);
     decoder?.add(new Uint8Array(1));

@@ -1,6 +1,6 @@
 import { io, type Socket } from "socket.io-client";
 import { RoomcastError } from "./errors.js";
-import { checkInternals, raiseParserLimits, sendDisconnect } from "./internals.js";
+import { checkInternals, sendDisconnect, setParserLimits } from "./internals.js";
 import type { Scope } from "./scope.js";
 import type { ClientOptions } from "./types.js";
 import { type Entry, toEntry } from "./wire.js";
@@ -46,7 +46,7 @@ export class Link {
     const disconnect = () => sendDisconnect(socket);
     let hasSession = false;
 
-    raiseParserLimits(socket);
+    setParserLimits(socket, options?.parser);
     socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
     // The socket would wait for its timeout if the transport closes before the handshake.
     socket.io.engine.once("close", (reason) => queueMicrotask(() => lose(reason)));
