@@ -69,6 +69,7 @@ PEER_RUST := cluster-tests/bench/peers/socketioxide
 # Socket.IO applications in Node.js.
 NODE_BACKEND := client-sdk/node-backend
 WEB_CLIENT := client-sdk/web
+LOWEST := client-sdk/lowest-versions
 WEB_EXAMPLE := $(WEB_CLIENT)/example
 # The binary embeds a committed copy of this file, so that it builds without npm.
 WEB_BUNDLE := $(WEB_CLIENT)/dist/roomcast.min.js

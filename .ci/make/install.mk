@@ -9,7 +9,7 @@ interop: packages rust-client balancers ## Install the third-party clients and l
 js-client: $(INTEROP)/node_modules
 
 packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(SOCKETIO_4)/ready \
-	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS) $(WEB_EXAMPLE))
+	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS) $(WEB_EXAMPLE) $(LOWEST))
 
 rust-client:
 	@.ci/need "pkg-config --exists openssl && cc --version" build-essential pkg-config libssl-dev

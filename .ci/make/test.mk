@@ -26,6 +26,10 @@ python-versions: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the wheel wi
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test --test-concurrency=2 test/*.test.mjs
 
+.PHONY: node-versions
+node-versions: $(if $(PREBUILT),,build) $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(LOWEST)/node_modules ## Test both npm packages with the lowest and newest versions of their dependencies
+	ROOMCAST_BIN=$(TESTED_BIN) node --test-reporter=spec $(LOWEST)/versions.test.mjs
+
 backends: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready ## Test the backend contract with Node.js, Python, webhooks and embedded Rust; ONLY=python selects
 	ROOMCAST_BIN=$(TESTED_BIN) EMBEDDED_BIN=$(TARGET)/debug/examples/embedded-backend PYTHON=$(abspath $(VENV))/bin/python \
 		node --test-reporter=spec $(BACKENDS)/contract.test.mjs
@@ -82,7 +86,7 @@ doc-tests:
 
 script-tests: $(NODE_BACKEND)/dist/ready
 	node --test .ci/test/*.test.mjs
-	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox}.test.mjs
+	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox,host}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 # A release that is not in the Git history is no error here. The tests that need it report that they were skipped.

@@ -47,6 +47,7 @@ const ALL = [
     optimised({ target: "python-versions", about: "the Python package with other versions of its dependencies", nightly: true }),
     optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
     optimised({ target: "web", about: "the package for browsers" }),
+    optimised({ target: "node-versions", about: "the npm packages with their lowest and newest dependencies", nightly: true }),
     optimised({ target: "page-web", about: "the React example in Chromium and Firefox", nightly: true }),
     optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
     optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),

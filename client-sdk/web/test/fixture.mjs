@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, describe } from "node:test";
 import { Client } from "@roomcast/client";
-import { NodeWebSocket } from "socket.io-client";
+import { NodeWebSocket } from "engine.io-client";
 import { startCluster, until } from "./support/cluster.mjs";
 import { startProxy } from "./support/proxy.mjs";
 

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { Client } from "@roomcast/client";
-import { Manager, NodeWebSocket, Socket } from "socket.io-client";
+import { NodeWebSocket } from "engine.io-client";
+import { Manager, Socket } from "socket.io-client";
 import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, record, startFixture, unique, until } from "./fixture.mjs";
 
 const { cluster, user, fill, history } = await startFixture({ flags: ["--jwt-cookie", "jwt"] });
