@@ -19,5 +19,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .compile_fds(descriptors)?;
+    let mut api = protox::Compiler::new(["proto"])?;
+    api.open_files(["proto/api.proto", "proto/backend.proto"])?;
+    let file = std::path::Path::new(&std::env::var("OUT_DIR")?).join("api_descriptors.bin");
+    std::fs::write(file, api.encode_file_descriptor_set())?;
     Ok(())
 }

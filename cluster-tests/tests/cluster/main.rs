@@ -28,6 +28,7 @@ mod fences;
 mod fetch_sockets;
 mod floods;
 mod gateways;
+mod grpc_health;
 mod identities;
 mod lifecycle;
 mod limits;

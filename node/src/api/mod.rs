@@ -4,8 +4,9 @@
 //! - `caller`: the namespaces that a request may use.
 //! - `operations`: the data operations that both protocols share.
 //! - `paced`: sends an event stream at its consumer's pace.
+//! - `until`: ends a stream when its token is revoked or the node stops.
 //! - `http`: the HTTP routes, their access control and the listener.
-//! - `grpc`: the gRPC service.
+//! - `grpc`: the gRPC services.
 
 pub(crate) mod caller;
 pub(crate) mod grpc;
@@ -13,6 +14,7 @@ pub(crate) mod http;
 pub(crate) mod messages;
 pub(crate) mod operations;
 mod paced;
+mod until;
 
 // Released paths.
 #[doc(hidden)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::Router;
 use roomcast_platform::shutdown::Tasks;
 
 use super::{Node, NodeHandle, ServeError, secrets};
@@ -9,7 +10,15 @@ use crate::api::grpc;
 use crate::api::http::{self, Access, ApiAuth, Services};
 use crate::config::{Mode, NodeConfig};
 
-/// Collects everything that the API port serves.
+/// Returns the API port's router. Its health and reflection streams end when `tasks` stop.
+pub(super) fn router(node: &Node, auth: &ApiAuth, tasks: &Tasks) -> Router {
+    let (readiness, stop) = (Arc::<NodeHandle>::clone(&node.handle), tasks.token());
+    let health = grpc::health::router(readiness, node.draining.clone(), &stop);
+    let standard = http::standard_grpc(health, grpc::reflection::router(&stop), auth.clone());
+    services(node).with_auth(auth.clone()).merge(standard)
+}
+
+/// Collects Roomcast's own services.
 pub(super) fn services(node: &Node) -> Services {
     let (operations, admin) = (&node.operations, &node.handle);
     let http = http::json::router(Arc::clone(operations));

@@ -54,6 +54,7 @@ use roomcast_types::ids::Entropy;
 use roomcast_types::limits;
 pub use server::{Server, ServerBuilder};
 use tls::PortTls;
+use tokio_util::sync::CancellationToken;
 
 use crate::api::http::NodeHandle;
 use crate::api::http::{self, ApiListener, ForwardedRequests};
@@ -139,7 +140,7 @@ fn serve_api(
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
     let auth = api_port::auth(config, node, &tasks)?.with_memory(&node.memory);
-    let router = api_port::services(node).with_auth(auth.clone());
+    let router = api_port::router(node, &auth, &tasks);
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX).within(&node.memory);
     let listener = listener.secured(node.tls.api_port.clone());
     tasks.spawn(http::serve(listener, router, tasks.token()));
@@ -262,6 +263,8 @@ struct Node {
     metrics: Metrics,
     backends: BackendDoor,
     tls: PortTls,
+    /// Cancelled when a graceful shutdown begins.
+    draining: CancellationToken,
 }
 
 /// Divides a memory limit for a role. A gateway holds the whole state only for an application.
@@ -302,6 +305,7 @@ impl Node {
             metrics,
             backends,
             tls,
+            draining: CancellationToken::new(),
         }
     }
 

@@ -494,6 +494,7 @@ impl Server {
     /// If a write, such as a large snapshot, needs more than two further seconds, this returns
     /// first. The data directory stays locked until that write has finished.
     pub async fn shutdown(self) {
+        self.node.draining.cancel();
         let backends = self.node.backends.backends();
         shut_down(&self.config, &self.cluster, &self.client_side, backends).await;
         self.tasks.stop();

@@ -29,7 +29,7 @@ pub struct ApiOpen {
     pub status: bool,
     /// `/metrics`.
     pub metrics: bool,
-    /// `/v1/openapi.json`, which is identical on all nodes of a version.
+    /// `/v1/openapi.json` and gRPC reflection, which are identical on all nodes of a version.
     pub openapi: bool,
 }
 

@@ -203,6 +203,18 @@ limits! {
             fairness: FairUpTo(LIMITED_BACKENDS_MAX / LIMITED_TOKEN_PARTS),
             action: "`overloaded`", file: "src/api/http/token_limits.rs",
         }
+        HEALTH_CALLS: IpAddr {
+            name: "health_calls", metric: Overloads,
+            counts: "Running gRPC health checks, and separately `Watch` streams",
+            capacity: Fixed(HEALTH_CALLS_MAX), fairness: FairUpTo(HEALTH_CALLS_MAX / 2),
+            action: "`overloaded`", file: "src/api/grpc/open_calls.rs",
+        }
+        REFLECTION_STREAMS: IpAddr {
+            name: "reflection_streams", metric: Overloads,
+            counts: "gRPC reflection streams",
+            capacity: Fixed(REFLECTION_STREAMS_MAX), fairness: FairUpTo(REFLECTION_STREAMS_MAX / 2),
+            action: "`overloaded`", file: "src/api/grpc/open_calls.rs",
+        }
         STREAMS: NamespaceKey {
             name: "streams", metric: ByCaller("`roomcast_followers_refused_total`"),
             counts: "Event streams",

@@ -1,14 +1,21 @@
-//! The gRPC services `roomcast.v1.Api` and `roomcast.v1.Namespaces` on the API port.
+//! The gRPC services on the API port: `roomcast.v1.Api`, `roomcast.v1.Namespaces`, health and
+//! reflection.
 //!
 //! - `service`: passes each call's message unchanged to `operations`.
 //! - `follow`: encodes the response of `Follow`.
 //! - `namespaces`: the same for the second service.
+//! - `health`: reports the node's readiness.
+//! - `reflection`: describes the services to tools.
+//! - `open_calls`: bounds the calls of those two, which need no token.
 //!
 //! The generated server traits are public, so a new method in a released service would break the
 //! programs that implement it.
 
 mod follow;
+pub(crate) mod health;
 mod namespaces;
+mod open_calls;
+pub(crate) mod reflection;
 mod service;
 
 use std::sync::Arc;
@@ -34,3 +41,6 @@ pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Rou
         .route_layer(map_response(follow::replace_body))
         .route_service("/roomcast.v1.Namespaces/{*call}", namespaces)
 }
+
+#[cfg(test)]
+mod tests;

@@ -22,13 +22,14 @@ use super::forward::names_node;
 use super::json::follow;
 use super::scopes::{Rule, rule};
 use super::token_limits::TokenLimits;
-use super::until::{Ending, until, upload_until};
 use crate::api::caller::Caller;
 use crate::api::messages;
+use crate::api::until::{Ending, until, upload_until};
 use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
 use crate::socketio::Refusal;
 
 const BEARER: &str = "Bearer ";
+const OPENAPI_PATH: &str = "/v1/openapi.json";
 /// The commands that any caller may send to a production node without tokens. All others, such as
 /// membership changes, are accepted from loopback only.
 const REMOTE_COMMANDS: [&str; 3] = ["/v1/drain", "/v1/transfer-leader", "/v1/snapshot"];
@@ -121,8 +122,16 @@ impl ApiAuth {
             "/v1/status" => self.open.status,
             // Problems are derived from both the status and the metrics.
             "/v1/problems" => self.open.status && self.open.metrics,
-            "/v1/openapi.json" => self.open.openapi,
+            OPENAPI_PATH => self.open.openapi,
             _ => false,
+        }
+    }
+
+    /// Authorizes a read of `path`, which needs no token unless the operator restricts it.
+    fn authorize_open(&self, request: &Request, path: &str) -> Result<(), Refusal> {
+        match self.is_open(path) {
+            true => Ok(()),
+            false => self.authorize(request, rule(path)).map(drop),
         }
     }
 
@@ -328,14 +337,21 @@ fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scop
 
 /// Middleware for the routes that need no token unless the operator restricts them.
 pub(super) async fn open(State(auth): State<ApiAuth>, request: Request, next: Next) -> Response {
-    let rule = rule(request.uri().path());
-    let known = match auth.is_open(rule.path) {
-        true => Ok(None),
-        false => auth.authorize(&request, rule),
-    };
-    match known {
-        Ok(_) => next.run(request).await,
+    match auth.authorize_open(&request, request.uri().path()) {
+        Ok(()) => next.run(request).await,
         Err(refusal) => HttpError::from(refusal).into_response(),
+    }
+}
+
+/// Middleware for gRPC reflection, which has the access rule of the OpenAPI document.
+pub(super) async fn reflection(
+    State(auth): State<ApiAuth>,
+    request: Request,
+    next: Next,
+) -> Response {
+    match auth.authorize_open(&request, OPENAPI_PATH) {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => messages::refusal_status(&refusal).into_http(),
     }
 }
 

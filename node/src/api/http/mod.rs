@@ -7,7 +7,6 @@
 //! - `admission`: keeps requests and responses within the node's memory.
 //! - `scopes`: the token scope that each route requires.
 //! - `token_limits`: a limited token's share of the concurrent requests and streams.
-//! - `until`: ends a stream when its token is revoked.
 //! - `forward`: forwards `?node=` requests to another node.
 //! - `node`: the handle to the running node.
 //! - `status`: the metrics and status routes.
@@ -45,7 +44,6 @@ pub(crate) mod settings;
 mod status;
 mod status_hosts;
 mod token_limits;
-mod until;
 
 pub(crate) use admin::BACKUP_PATH;
 pub use admin::{AdminSource, BackupStream, SnapshotReport};
@@ -56,8 +54,8 @@ pub(crate) use forward::ForwardedRequests;
 pub use listener::{ApiListener, CONNECTIONS_MAX};
 pub(crate) use node::NodeHandle;
 pub use roomcast_platform::tls::Trust;
-pub(crate) use routes::Services;
 pub use routes::{Extra, router};
+pub(crate) use routes::{Services, standard_grpc};
 pub(crate) use scopes::scope_of;
 pub use serve::serve;
 pub use status::{

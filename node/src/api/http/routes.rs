@@ -137,6 +137,13 @@ impl Services {
     }
 }
 
+/// Returns the routes of gRPC's standard services. Probes send no token, so `health` needs none.
+pub(crate) fn standard_grpc(health: Router, reflection: Router, auth: ApiAuth) -> Router {
+    let reflection = reflection.route_layer(middleware::from_fn_with_state(auth, auth::reflection));
+    let routes = health.merge(reflection);
+    routes.route_layer(middleware::from_fn(count_grpc))
+}
+
 /// Adds the fallbacks and limits that apply to every request except gRPC.
 fn with_defaults(router: Router) -> Router {
     router

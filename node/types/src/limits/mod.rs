@@ -456,6 +456,14 @@ pub const API_STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// HTTP/2 library closes a connection when its unread small frames, counted as 256 bytes each,
 /// would take half of the window.
 pub const API_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+/// Running gRPC health checks, and separately `Watch` streams. They need no token, so they do not
+/// take memory from API requests. One address gets half.
+pub const HEALTH_CALLS_MAX: usize = 512;
+/// Open gRPC reflection streams. A stream that is not read fills its windows in both directions.
+/// One address gets half.
+pub const REFLECTION_STREAMS_MAX: usize = 16;
+/// Bytes of a health or reflection request, which has only the name of a service or a symbol.
+pub const OPEN_CALL_MESSAGE_BYTES_MAX: usize = 1024;
 /// The smallest frame payload of a backend's message: five bytes of gRPC framing, and a completed
 /// call.
 const BACKEND_FRAME_BYTES_MIN: u32 = 9;

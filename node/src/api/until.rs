@@ -1,4 +1,5 @@
-//! Ends streams and unfinished uploads when a future completes, because their token was revoked.
+//! Ends streams and unfinished uploads when a future completes, because their token was revoked or
+//! the node has stopped.
 
 use std::pin::Pin;
 use std::sync::Arc;
