@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::prerequisite::installed;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::timeout;
 
+const RELEASED: &str = include_str!("../../released/6f87ef0/openapi.json");
 /// The default number of requests per operation. `make api-fuzz` uses more.
 const EXAMPLES: &str = "15";
 /// Fixed, so that runs are reproducible.
@@ -24,7 +25,8 @@ const WITHIN: Duration = Duration::from_secs(1_200);
 async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
     let document = include_str!("../../../node/src/api/http/json/openapi.json");
     let mut document: Value = serde_json::from_str(document).unwrap();
-    close_objects(&mut document["components"]["schemas"]);
+    allow_other_spellings(&mut document);
+    close_objects(&mut document);
     fuzz(&document.to_string(), "all").await;
 }
 
@@ -32,8 +34,62 @@ async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
 #[tokio::test]
 #[ignore = "needs Python packages"]
 async fn default_responses_conform_to_the_document_of_0_3_0() {
-    let document = include_str!("../../released/6f87ef0/openapi.json");
-    fuzz(document, "positive").await;
+    fuzz(RELEASED, "positive").await;
+}
+
+/// Adds the spellings that a node accepts, but the document omits. Otherwise the fuzzer would
+/// expect an error for them. The document of 0.3.0 has those of its own fields and parameters.
+fn allow_other_spellings(document: &mut Value) {
+    let released: Value = serde_json::from_str(RELEASED).unwrap();
+    let (today, old) = (&mut document["components"], &released["components"]);
+    today["parameters"]["namespace"] = old["parameters"]["namespace"].clone();
+    today["parameters"]["afterSocket"] = old["parameters"]["afterSocket"].clone();
+    for (name, old) in old["schemas"].as_object().unwrap() {
+        let today = &mut today["schemas"][name];
+        if today.is_null() || name == "Key" {
+            *today = old.clone();
+        }
+        for (field, old) in old["properties"].as_object().into_iter().flatten() {
+            if today["additionalProperties"] == false {
+                today["properties"][field] = old.clone();
+            }
+        }
+    }
+    for (path, methods) in document["paths"].as_object_mut().unwrap() {
+        for (method, operation) in methods.as_object_mut().unwrap() {
+            let old = released["paths"][path][method]["parameters"].as_array();
+            let today = operation["parameters"].as_array_mut().unwrap().iter_mut();
+            for today in today.filter(|today| today["in"] == "query") {
+                let is_same = |old: &&Value| old["name"] == today["name"];
+                match old.into_iter().flatten().find(is_same) {
+                    Some(old) => *today = old.clone(),
+                    None => allow_as_new(&mut today["schema"]),
+                }
+            }
+        }
+    }
+    let schemas = document["components"]["schemas"].as_object_mut().unwrap();
+    let requests = schemas.iter_mut();
+    for (name, schema) in requests.filter(|(_, it)| it["additionalProperties"] == false) {
+        for (field, schema) in schema["properties"].as_object_mut().unwrap() {
+            if old["schemas"][name]["properties"][field].is_null() {
+                allow_as_new(schema);
+            }
+        }
+    }
+}
+
+/// Adds the other spellings to a value that 0.3.0 did not have.
+fn allow_as_new(schema: &mut Value) {
+    let named = |name| json!({ "$ref": format!("#/components/schemas/{name}") });
+    let other = match schema["type"].as_str() {
+        Some("boolean") => named("OtherSwitch"),
+        Some("integer") => named("OtherCount"),
+        _ if schema["$ref"] == named("Namespace")["$ref"] => named("OtherNamespace"),
+        _ => json!({ "type": "number" }),
+    };
+    schema.as_object_mut().unwrap().remove("format");
+    *schema = json!({ "anyOf": [schema.take(), other, named("Absent")] });
 }
 
 /// Forbids unknown fields, so that a field that the document omits fails the test.
@@ -43,8 +99,7 @@ fn close_objects(schema: &mut Value) {
         Value::Object(keywords) => {
             keywords.values_mut().for_each(close_objects);
             if keywords.contains_key("properties") {
-                let additional = keywords.entry("additionalProperties");
-                additional.or_insert(false.into());
+                keywords.insert("additionalProperties".to_owned(), false.into());
             }
         }
         _ => {}

@@ -1,5 +1,6 @@
-//! Compares the current OpenAPI document with the released ones. Every request must remain valid,
-//! and every response must keep its fields. `api_fuzz` checks that a node follows its document.
+//! Compares the current OpenAPI document with the released ones. Every request in its canonical
+//! spelling must remain valid, and every response must keep its fields. `api_fuzz` checks that a
+//! node follows its document, and `spellings` that it accepts the other spellings.
 
 use std::collections::BTreeSet;
 
@@ -8,8 +9,9 @@ use serde_json::{Map, Value, json};
 use super::{RELEASES, expect_kept, released_text};
 
 pub(super) const TODAY: &str = include_str!("../../../../node/src/api/http/json/openapi.json");
-/// Ignored keywords: descriptions, and keywords that only forbid additions.
-const SILENT: [&str; 8] = [
+/// Ignored keywords: descriptions, hints for generators, and keywords that only forbid additions.
+const SILENT: [&str; 9] = [
+    "format",
     "description",
     "summary",
     "title",
@@ -28,6 +30,11 @@ const BOUNDS: [(&str, bool); 6] = [
     ("minItems", false),
     ("minLength", false),
 ];
+
+/// The pattern of an offset in a response.
+const OFFSET: &str = r"^[0-9a-z]+\.[0-9a-z]+\.[0-9a-z]+$";
+/// The pattern of an offset in a request. It matches every form that a release has accepted.
+const ANY_OFFSET: &str = r"^([0-9a-z]+(\.[0-9a-z]+\.[0-9a-z]+){1,2})?$";
 
 /// Whether a value is part of a request or a response.
 #[derive(Clone, Copy, PartialEq)]
@@ -112,6 +119,10 @@ impl Comparison {
     fn schema(&mut self, at: &str, old: &Value, new: &Value, way: Way) {
         let old = resolve(&self.released, old).clone();
         let new = resolve(&self.today, new).clone();
+        // The forms of a choice exclude each other, so both keywords accept the same values.
+        if let (Some(old), Some(new)) = (old.get("oneOf"), new.get("anyOf")) {
+            return self.choice(at, old, new, way);
+        }
         // A single form that became a choice is compared as a choice of one.
         if old.get("anyOf").is_none() && new.get("anyOf").is_some() {
             let choice = json!({ "anyOf": [old] });
@@ -148,6 +159,7 @@ impl Comparison {
                     let (old, new) = (old.as_f64().unwrap(), new.as_f64().unwrap());
                     way == Way::Answered || if *grows { new >= old } else { new <= old }
                 }) => {}
+                "pattern" if way == Way::Asked && old == OFFSET && new == ANY_OFFSET => {}
                 "anyOf" | "oneOf" => self.choice(at, old, new, way),
                 _ if old == new => {}
                 _ => self.complain(at, &format!("{word} was {old} and is {new}")),
@@ -209,11 +221,39 @@ pub(super) fn document(release: &str) -> Value {
     serde_json::from_str(&released_text(release, "openapi.json")).unwrap()
 }
 
+/// Reduces each value of a released request to its canonical spelling, which is listed first.
+fn canonical(mut document: Value) -> Value {
+    fn reduce(schema: &mut Value) {
+        let forms = schema["anyOf"].as_array();
+        let no_spellings = [
+            json!({ "type": "null" }),
+            json!({ "$ref": "#/components/schemas/Refused" }),
+        ];
+        if forms.is_some_and(|forms| !forms.iter().any(|form| no_spellings.contains(form))) {
+            *schema = schema["anyOf"][0].take();
+        }
+        match schema {
+            Value::Array(items) if items.starts_with(&[json!("string"), json!("number")]) => {
+                items.remove(1);
+            }
+            Value::Array(items) if items.ends_with(&[json!("")]) => drop(items.pop()),
+            Value::Array(items) => items.iter_mut().for_each(reduce),
+            Value::Object(keywords) => keywords.values_mut().for_each(reduce),
+            _ => {}
+        }
+    }
+    if let Some(offset) = document.pointer_mut("/components/schemas/RequestOffset") {
+        *offset = json!({ "type": "string", "pattern": ANY_OFFSET });
+    }
+    reduce(&mut document);
+    document
+}
+
 #[test]
 fn every_released_route_parameter_and_field_is_still_there() {
     let today: Value = serde_json::from_str(TODAY).unwrap();
     for release in RELEASES {
-        let broken = broken(document(release), today.clone());
+        let broken = broken(canonical(document(release)), today.clone());
         expect_kept(&format!("HTTP routes of {release}"), &broken);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests compatibility with every release, against the copies in `cluster-tests/released/`.
 //!
 //! - `data`: data directories and backups.
+//! - `generators`: the forms of the OpenAPI document that generators need.
 //! - `http_api`: the OpenAPI document.
 //! - `messages`: the protobuf files.
 //! - `metrics`: the metrics.
@@ -8,6 +9,7 @@
 //! - `settings`: flags, variables and file keys.
 
 mod data;
+mod generators;
 mod http_api;
 mod messages;
 mod metrics;

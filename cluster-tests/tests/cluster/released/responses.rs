@@ -65,7 +65,7 @@ fn added_by_default(older: &Value, newer: &Value) -> Vec<String> {
 fn response_schemas_allow_unknown_fields() {
     let today = serde_json::from_str(TODAY).unwrap();
     let mut closed = response_objects(&today);
-    closed.retain(|_, object| object["additionalProperties"] == false);
+    closed.retain(|_, object| object["additionalProperties"] != true);
     assert!(closed.is_empty(), "{:#?}", closed.keys());
 }
 

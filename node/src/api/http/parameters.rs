@@ -10,23 +10,33 @@ use crate::spelling;
 /// The query as axum extracts it.
 pub(super) type RawQuery = Result<Query<Vec<(String, String)>>, QueryRejection>;
 
-/// The query parameters that have not been consumed yet.
-pub(super) struct Parameters(Vec<(String, String)>);
+/// A query that is being parsed.
+pub(super) struct Parameters {
+    /// The parameters that have not been consumed yet.
+    pairs: Vec<(String, String)>,
+    /// The names that the route accepts. They are recorded only while an error is possible.
+    known: Vec<&'static str>,
+}
 
 impl Parameters {
     pub(super) fn of(given: RawQuery) -> Result<Self, HttpError> {
         let Query(pairs) = given?;
-        Ok(Self(pairs))
+        let known = Vec::new();
+        Ok(Self { pairs, known })
     }
 
     /// Takes all values of a list parameter.
-    pub(super) fn all(&mut self, name: &str) -> Vec<String> {
-        let found = self.0.extract_if(.., |(given, _)| given == name);
-        found.map(|(_, value)| value).collect()
+    pub(super) fn all(&mut self, name: &'static str) -> Vec<String> {
+        let found = self.pairs.extract_if(.., |(given, _)| given == name);
+        let values = found.map(|(_, value)| value).collect();
+        if !self.pairs.is_empty() {
+            self.known.push(name);
+        }
+        values
     }
 
     /// Takes a parameter that may occur at most once. An empty value counts as absent.
-    pub(super) fn one(&mut self, name: &str) -> Result<Option<String>, Refusal> {
+    pub(super) fn one(&mut self, name: &'static str) -> Result<Option<String>, Refusal> {
         let mut all = self.all(name);
         match all.len() {
             0 | 1 => Ok(all.pop().filter(|value| !value.is_empty())),
@@ -34,11 +44,11 @@ impl Parameters {
         }
     }
 
-    pub(super) fn text(&mut self, name: &str) -> Result<String, Refusal> {
+    pub(super) fn text(&mut self, name: &'static str) -> Result<String, Refusal> {
         Ok(self.one(name)?.unwrap_or_default())
     }
 
-    pub(super) fn number(&mut self, name: &str) -> Result<Option<u32>, Refusal> {
+    pub(super) fn number(&mut self, name: &'static str) -> Result<Option<u32>, Refusal> {
         let Some(text) = self.one(name)? else {
             return Ok(None);
         };
@@ -47,7 +57,7 @@ impl Parameters {
         number.map(Some).ok_or_else(no_number)
     }
 
-    pub(super) fn flag(&mut self, name: &str, absent: bool) -> Result<bool, Refusal> {
+    pub(super) fn flag(&mut self, name: &'static str, absent: bool) -> Result<bool, Refusal> {
         match self.one(name)?.as_deref() {
             None => Ok(absent),
             Some(text) => spelling::parse_switch(text)
@@ -65,9 +75,10 @@ impl Parameters {
 
     /// Rejects any remaining parameter, so that a misspelt name is not silently ignored.
     pub(super) fn end(self) -> Result<(), Refusal> {
-        match self.0.first() {
+        match self.pairs.first() {
             Some((name, _)) => Err(Refusal::invalid(format!(
-                "unknown query parameter {name:?}"
+                "unknown query parameter {name:?}; expected: {}",
+                self.known.join(", ")
             ))),
             None => Ok(()),
         }

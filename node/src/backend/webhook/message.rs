@@ -1,4 +1,5 @@
-//! The JSON of webhook requests and responses, as described in docs/guides/webhooks.md.
+//! The JSON of webhook requests and responses, as described in docs/guides/webhooks.md. The doc
+//! comments appear in the OpenAPI document.
 
 use std::borrow::Cow;
 
@@ -17,18 +18,20 @@ use crate::spelling::{Name, name, names, optional, switch};
 
 /// The body of a webhook request.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Message<'a> {
-    /// Asks whether a client may connect. The response is an [`ConnectResponse`].
+    /// Asks whether a client may connect.
     Connect {
         namespace: &'a str,
+        /// The payload of the client's connect packet.
         auth: &'a Value,
         /// The claims of the client's token, if the node verifies tokens.
         #[serde(skip_serializing_if = "Option::is_none")]
         claims: Option<&'a Map<String, Value>>,
         handshake: HandshakeInfo<'a>,
     },
-    /// The socket has connected. The response is an [`EventResponse`], as for an event.
+    /// The socket has connected.
     Connected {
         namespace: &'a str,
         socket: SocketInfo<'a>,
@@ -43,6 +46,7 @@ pub(super) enum Message<'a> {
         args: Vec<Box<RawValue>>,
         /// Base64, in the order of the placeholders in `args`.
         attachments: Vec<String>,
+        /// Whether the client waits for an acknowledgement.
         wants_answer: bool,
     },
     /// The socket lost its transport or was disconnected. The response is ignored.
@@ -81,6 +85,7 @@ impl Message<'_> {
 
 /// A socket, as the application sees it.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookSocket"))]
 pub(super) struct SocketInfo<'a> {
     id: &'a str,
     identity: Option<&'a str>,
@@ -101,9 +106,19 @@ impl<'a> SocketInfo<'a> {
 
 /// An Engine.IO handshake.
 #[derive(Debug, Serialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "WebhookHandshake")
+)]
 pub(super) struct HandshakeInfo<'a> {
+    /// Pairs of a name and a value.
+    #[cfg_attr(test, schemars(with = "Vec<[String; 2]>"))]
     query: &'a [(String, String)],
+    /// Pairs of a name and a value.
+    #[cfg_attr(test, schemars(with = "Vec<[String; 2]>"))]
     headers: Vec<(&'a str, Cow<'a, str>)>,
+    /// The client's address, as IP:PORT.
     remote: String,
 }
 
@@ -149,9 +164,14 @@ fn required_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error>
 
 /// The response to a connect request: the client's identity, or a rejection.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "WebhookConnectResponse")
+)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct ConnectResponse {
-    /// Never empty. Go writes an unset field as `""`, which must not replace a token's identity.
+    /// An empty identity counts as absent, so it does not replace a token's identity.
     #[serde(deserialize_with = "name")]
     pub(super) identity: Option<String>,
     #[serde(deserialize_with = "non_null")]
@@ -161,10 +181,13 @@ pub(super) struct ConnectResponse {
     /// Rejects the client with this `connect_error`.
     pub(super) reject: Option<Reject>,
     #[serde(rename = "operations")]
+    #[cfg_attr(test, schemars(skip))]
     _operations: Nothing,
     #[serde(rename = "answer")]
+    #[cfg_attr(test, schemars(skip))]
     _answer: Nothing,
     #[serde(rename = "error")]
+    #[cfg_attr(test, schemars(skip))]
     _error: Nothing,
 }
 
@@ -191,6 +214,7 @@ impl<'de> Deserialize<'de> for Nothing {
 }
 
 #[derive(Debug, Default, Clone, Copy, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Recover {
     #[default]
@@ -212,6 +236,7 @@ impl From<Recover> for Recovery {
 }
 
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookReject"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Reject {
     pub(super) message: String,
@@ -221,22 +246,32 @@ pub(super) struct Reject {
 
 /// The response to a `connected` or event request: operations, then the acknowledgement.
 #[derive(Debug, Default, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "WebhookEventResponse")
+)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct EventResponse {
     /// Run in this order.
     #[serde(deserialize_with = "operations")]
+    #[cfg_attr(test, schemars(with = "Vec<OperationFields>"))]
     pub(super) operations: Vec<SocketOperation>,
     /// The arguments of the acknowledgement. If absent, none is sent.
     pub(super) answer: Option<Vec<Box<RawValue>>>,
     /// Rejects the event.
     pub(super) error: Option<EventError>,
     #[serde(rename = "identity")]
+    #[cfg_attr(test, schemars(skip))]
     _identity: Nothing,
     #[serde(rename = "data")]
+    #[cfg_attr(test, schemars(skip))]
     _data: Nothing,
     #[serde(rename = "recovery")]
+    #[cfg_attr(test, schemars(skip))]
     _recovery: Nothing,
     #[serde(rename = "reject")]
+    #[cfg_attr(test, schemars(skip))]
     _reject: Nothing,
 }
 
@@ -255,6 +290,7 @@ fn operations<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketOperation>
 }
 
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookError"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct EventError {
     #[serde(deserialize_with = "required_name")]
@@ -279,8 +315,13 @@ pub(super) enum SocketOperation {
     Nothing,
 }
 
-/// The JSON form of an operation: one key is set, and the others are absent or `null`.
+/// An operation on behalf of the socket. One key is set, and the others are absent or `null`.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "WebhookOperation")
+)]
 #[serde(deny_unknown_fields)]
 struct OperationFields {
     #[serde(default, deserialize_with = "names")]
@@ -293,8 +334,10 @@ struct OperationFields {
     /// `null` clears the data if no other operation is set.
     #[serde(default, deserialize_with = "given")]
     set_data: Option<Value>,
+    /// The client has handled all events up to this offset.
     #[serde(default, deserialize_with = "optional")]
     acknowledge: Option<String>,
+    /// Disconnects the socket and skips later operations. `true` also closes the connection.
     disconnect: Option<bool>,
 }
 
@@ -343,6 +386,7 @@ impl TryFrom<OperationFields> for SocketOperation {
 
 /// An event for other sockets or for the socket itself.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookEmit"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Emit {
     /// If this and `except` are absent, the target is the socket itself. An empty list means every
@@ -357,6 +401,7 @@ pub(super) struct Emit {
     pub(super) args: Vec<Box<RawValue>>,
     /// Base64, for the placeholders in `args`.
     #[serde(default, deserialize_with = "attachments")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub(super) attachments: Vec<Bytes>,
     #[serde(default, deserialize_with = "name")]
     pub(super) key: Option<String>,

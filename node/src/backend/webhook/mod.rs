@@ -6,6 +6,7 @@
 //! - `signature`: signs requests.
 //! - `response`: parses a response body.
 //! - `operations`: runs the operations in a response.
+//! - `schemas`: describes the bodies for the OpenAPI document.
 
 mod message;
 
@@ -15,6 +16,9 @@ mod signature;
 mod response;
 
 mod operations;
+
+#[cfg(test)]
+pub(crate) mod schemas;
 
 use std::path::Path;
 use std::sync::Arc;

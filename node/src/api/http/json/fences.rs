@@ -10,8 +10,6 @@ use super::text::non_empty;
 use super::{Done, Permitted};
 use crate::api::http::admin::NoArguments;
 use crate::api::http::parameters::{Parameters, RawQuery};
-#[cfg(test)]
-use crate::api::http::tests::schemas;
 use crate::spelling::{self, Names};
 
 #[derive(Deserialize)]
@@ -19,7 +17,7 @@ use crate::spelling::{self, Names};
 #[serde(deny_unknown_fields)]
 pub(super) struct SelectNamespaces {
     /// 1 to 10,000 patterns. A pattern is a name, or a prefix followed by `*`.
-    #[cfg_attr(test, schemars(with = "schemas::Patterns"))]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     namespaces: Names,
 }
 
@@ -28,11 +26,10 @@ pub(super) struct SelectNamespaces {
 #[serde(deny_unknown_fields)]
 pub(super) struct OpenNamespaces {
     /// 1 to 10,000 patterns. A pattern is a name, or a prefix followed by `*`.
-    #[cfg_attr(test, schemars(with = "schemas::Patterns"))]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     namespaces: Names,
     /// Also open namespaces that belong to another cell. That cell must not serve them.
     #[serde(default, deserialize_with = "spelling::switch")]
-    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     force: bool,
 }
 

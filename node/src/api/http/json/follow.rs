@@ -37,32 +37,58 @@ const NO_BUFFERING: [(&str, &str); 2] = [
     ("cache-control", "no-cache, no-transform"),
 ];
 
+/// The data of `event` in the stream of `follow`: a published event.
 #[derive(Serialize)]
-struct Logged {
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "StreamEvent"))]
+pub(super) struct Logged {
     offset: String,
+    /// All target rooms of the event. The list is empty if the target is the whole namespace.
     rooms: Vec<String>,
+    /// The rooms whose members the event excludes.
     except: Vec<String>,
     event: String,
+    #[cfg_attr(test, schemars(with = "Vec<Raw>"))]
     args: Raw,
+    /// The binary attachments in base64.
     attachments: Vec<String>,
+    /// The event's time in Unix milliseconds by the leader's clock. For display only.
     at: u64,
+    #[cfg_attr(test, schemars(extend("enum" = ["client", "server"])))]
     origin: String,
+    /// The client that published the event, or the user on whose behalf the server has published.
     sender: Option<Sender>,
 }
 
+/// The data of `lifecycle` in the stream of `follow`: a change of one socket.
 #[derive(Serialize)]
-struct Lifecycle {
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "StreamLifecycle")
+)]
+pub(super) struct Lifecycle {
     offset: String,
+    /// `connected`, `joined`, `left`, `away`, `back`, `disconnected`, `expired` or `updated`.
+    /// Ignore other kinds.
     kind: String,
     socket: String,
     identity: Option<String>,
+    /// Any JSON.
     data: Option<Raw>,
+    /// The room of `joined` and `left`.
     room: Option<String>,
+    /// The reason for `disconnected`.
     reason: Option<String>,
 }
 
+/// The data of `gap` and `mark` in the stream of `follow`.
 #[derive(Serialize)]
-struct Position {
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(rename = "StreamPosition")
+)]
+pub(super) struct Position {
     offset: String,
 }
 

@@ -51,7 +51,7 @@ enum Class {
 #[serde(deny_unknown_fields)]
 pub(super) struct Publish {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
@@ -59,12 +59,12 @@ pub(super) struct Publish {
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
-    #[cfg_attr(test, schemars(with = "schemas::Event"))]
+    #[cfg_attr(test, schemars(with = "schemas::EventName"))]
     event: Name,
     #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<schemas::Attachments>"))]
+    #[cfg_attr(test, schemars(with = "schemas::Attachments"))]
     attachments: Vec<String>,
     #[serde(default, deserialize_with = "spelling::name")]
     #[cfg_attr(test, schemars(with = "schemas::Key"))]
@@ -73,11 +73,11 @@ pub(super) struct Publish {
     /// volatile: dropped if it cannot be written immediately. transient: not logged, and delivered
     /// in the order of this node's emits.
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<Class>"))]
     class: Class,
     /// Publishes on behalf of this user. Readers get the sender with the origin "server" and an
     /// empty socket ID.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "OnBehalfOf"))]
     sender: Option<OnBehalfOf>,
 }
 
@@ -85,7 +85,7 @@ pub(super) struct Publish {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 struct OnBehalfOf {
-    #[cfg_attr(test, schemars(with = "schemas::Name"))]
+    #[cfg_attr(test, schemars(with = "String"))]
     identity: Name,
     /// Any JSON of at most 4,096 bytes, like the `data` claim of the user's token.
     data: Option<Raw>,
@@ -104,7 +104,7 @@ pub(super) struct PublishBatch {
 #[serde(deny_unknown_fields)]
 pub(super) struct EmitWithAck {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
@@ -112,12 +112,12 @@ pub(super) struct EmitWithAck {
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
-    #[cfg_attr(test, schemars(with = "schemas::Event"))]
+    #[cfg_attr(test, schemars(with = "schemas::EventName"))]
     event: Name,
     #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::OrAbsent<schemas::Attachments>"))]
+    #[cfg_attr(test, schemars(with = "schemas::Attachments"))]
     attachments: Vec<String>,
     #[serde(default, deserialize_with = "spelling::count")]
     #[cfg_attr(test, schemars(with = "schemas::Timeout"))]
@@ -129,15 +129,14 @@ pub(super) struct EmitWithAck {
 #[serde(deny_unknown_fields)]
 pub(super) struct ServerSideEmit {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[cfg_attr(test, schemars(with = "schemas::Event"))]
+    #[cfg_attr(test, schemars(with = "schemas::EventName"))]
     event: Name,
     #[cfg_attr(test, schemars(default, with = "schemas::Args"))]
     args: Option<Raw>,
     /// Wait for the acknowledgements of the other nodes.
     #[serde(default, deserialize_with = "spelling::switch")]
-    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     with_ack: bool,
     #[serde(default, deserialize_with = "spelling::count")]
     #[cfg_attr(test, schemars(with = "schemas::Timeout"))]
@@ -149,7 +148,7 @@ pub(super) struct ServerSideEmit {
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsJoin {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
@@ -170,7 +169,7 @@ pub(super) struct SocketsJoin {
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsLeave {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
@@ -187,7 +186,7 @@ pub(super) struct SocketsLeave {
 #[serde(deny_unknown_fields)]
 pub(super) struct DisconnectSockets {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
@@ -197,7 +196,6 @@ pub(super) struct DisconnectSockets {
     except: Names,
     /// Also close the underlying connections.
     #[serde(default, deserialize_with = "spelling::switch")]
-    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     close: bool,
 }
 
@@ -206,7 +204,7 @@ pub(super) struct DisconnectSockets {
 #[serde(deny_unknown_fields)]
 pub(super) struct SetData {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     socket: String,
@@ -222,11 +220,9 @@ pub(super) struct Revoke {
     /// Revoke all tokens of this identity that were issued up to and including the current second.
     /// All its sessions end, and their tokens are revoked too.
     #[serde(default, deserialize_with = "spelling::name")]
-    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     identity: Option<String>,
     /// Revoke the token with this ID (`jti`). A whole JWT stands for its `jti`.
     #[serde(default, deserialize_with = "spelling::name")]
-    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     token: Option<String>,
     /// How long the cluster stores the revocation. Use at least the lifetime of the tokens.
     /// Default: 30d. Maximum: 366d.
@@ -245,11 +241,9 @@ pub(super) struct Revoke {
 #[serde(deny_unknown_fields)]
 pub(super) struct LiftRevocation {
     #[serde(default, deserialize_with = "spelling::name")]
-    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     identity: Option<String>,
     /// The ID (`jti`) of the token, or the whole JWT.
     #[serde(default, deserialize_with = "spelling::name")]
-    #[cfg_attr(test, schemars(with = "schemas::OptionalName"))]
     token: Option<String>,
 }
 
@@ -258,13 +252,12 @@ pub(super) struct LiftRevocation {
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteEvent {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::RequestOffset"))]
     offset: String,
     /// Also publish `roomcast:deleted` to the event's rooms. Both happen, or neither does.
     #[serde(default, deserialize_with = "spelling::switch")]
-    #[cfg_attr(test, schemars(with = "schemas::Switch"))]
     notify: bool,
 }
 
@@ -273,10 +266,10 @@ pub(super) struct DeleteEvent {
 #[serde(deny_unknown_fields)]
 pub(super) struct RenewTokens {
     #[serde(default, deserialize_with = "spelling::optional")]
-    #[cfg_attr(test, schemars(with = "schemas::AnyNamespace"))]
+    #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     /// The user whose clients are asked.
-    #[cfg_attr(test, schemars(with = "schemas::Name"))]
+    #[cfg_attr(test, schemars(with = "String"))]
     identity: Name,
 }
 

@@ -30,7 +30,6 @@ pub(super) struct Outcomes {
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-#[cfg_attr(test, schemars(transform = schemas::exclusive))]
 #[serde(untagged)]
 enum OutcomeOf {
     Published(Published),
@@ -119,7 +118,7 @@ pub(super) struct Answers {
 struct Answer {
     #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
     socket: String,
-    #[cfg_attr(test, schemars(extend("type" = "array")))]
+    #[cfg_attr(test, schemars(with = "Vec<Raw>"))]
     args: Raw,
     attachments: Vec<String>,
 }
@@ -136,7 +135,7 @@ pub(super) struct ServerAnswers {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
 struct ServerAnswer {
     node_id: u64,
-    #[cfg_attr(test, schemars(extend("type" = "array")))]
+    #[cfg_attr(test, schemars(with = "Vec<Raw>"))]
     args: Raw,
 }
 
@@ -231,7 +230,7 @@ struct Logged {
     #[cfg_attr(test, schemars(with = "schemas::Offset"))]
     offset: String,
     event: String,
-    #[cfg_attr(test, schemars(extend("type" = "array")))]
+    #[cfg_attr(test, schemars(with = "Vec<Raw>"))]
     args: Raw,
     attachments: Vec<String>,
     /// The event's time in Unix milliseconds by the leader's clock. For display only.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use http::{Method, Request, StatusCode};
 use serde_json::Value;
 use tower::ServiceExt;
@@ -25,6 +25,18 @@ const METHODS: [Method; 5] = [
     Method::DELETE,
 ];
 
+fn port() -> axum::Router {
+    let fake = Arc::new(Fake::default());
+    let metrics = roomcast_platform::metrics::install().unwrap();
+    let diagnostics = diagnostics::router(Arc::new(Diagnostics::new(0, metrics.clone())));
+    let extra = Extra {
+        access: Access::Open,
+        http: json::router(Arc::new(Operations::default())).merge(diagnostics),
+        grpc: axum::Router::new(),
+    };
+    router(Arc::clone(&fake) as _, fake as _, metrics, extra)
+}
+
 /// Returns each route's path with every method that it supports.
 async fn routes() -> BTreeSet<(String, Method)> {
     let mut paths: Vec<&'static str> = Vec::new();
@@ -34,15 +46,7 @@ async fn routes() -> BTreeSet<(String, Method)> {
     paths.extend(settings::routes().iter().map(|(path, _)| *path));
     paths.extend(json::routes().iter().map(|(path, _)| *path));
     paths.extend(diagnostics::routes().iter().map(|(path, _)| *path));
-    let fake = Arc::new(Fake::default());
-    let metrics = roomcast_platform::metrics::install().unwrap();
-    let diagnostics = diagnostics::router(Arc::new(Diagnostics::new(0, metrics.clone())));
-    let extra = Extra {
-        access: Access::Open,
-        http: json::router(Arc::new(Operations::default())).merge(diagnostics),
-        grpc: axum::Router::new(),
-    };
-    let router = router(Arc::clone(&fake) as _, fake as _, metrics, extra);
+    let router = port();
     let mut found = BTreeSet::new();
     for path in paths {
         for method in METHODS {
@@ -71,6 +75,41 @@ async fn the_document_describes_every_route_and_no_other() {
     let served = routes().await;
     assert!(served.len() > 15, "{served:?}");
     assert_eq!(served, described);
+}
+
+/// A route's error for an unknown parameter names all parameters that the route reads.
+#[tokio::test]
+async fn the_document_describes_every_query_parameter_and_no_other() {
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
+    let router = port();
+    for (path, method) in routes().await {
+        let operation = &document["paths"][&path][method.as_str().to_lowercase()];
+        let parameters = operation["parameters"].as_array().unwrap().iter();
+        let described: BTreeSet<&str> = parameters
+            .map(|it| match it["$ref"].as_str() {
+                Some(reference) => document.pointer(&reference[1..]).unwrap(),
+                None => it,
+            })
+            .filter(|it| it["in"] == "query")
+            .map(|it| it["name"].as_str().unwrap())
+            .collect();
+        let body = match path.as_str() {
+            "/v1/preview-settings" => r#"{"settings":""}"#,
+            _ => "{}",
+        };
+        let request = Request::builder().method(method).uri(format!("{path}?x=1"));
+        let request = request.header("content-type", "application/json");
+        let response = router
+            .clone()
+            .oneshot(request.body(Body::from(body)).unwrap());
+        let body = to_bytes(response.await.unwrap().into_body(), usize::MAX).await;
+        let body: Value = serde_json::from_slice(&body.unwrap()).unwrap_or_default();
+        let message = body["error"]["message"].as_str().unwrap_or_default();
+        let names = message.strip_prefix(r#"unknown query parameter "x"; expected: "#);
+        let names = names.into_iter().flat_map(|names| names.split(", "));
+        let node = (!rule(&path).is_stream).then_some("node");
+        assert_eq!(described, names.chain(node).collect(), "{path}");
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
-//! The OpenAPI schemas that a field's Rust type does not provide: the bounds and spellings of
-//! values, and the types of other crates. A field selects one with `schemars(with = "…")`.
+//! The OpenAPI schemas that a field's Rust type does not provide: the bounds of values, and the
+//! types of other crates. A field selects one with `schemars(with = "…")`.
+//!
+//! A schema describes only a value's canonical spelling, because generators mishandle unions.
 
 #![allow(dead_code, reason = "only the schemas of these types are used")]
 
@@ -42,21 +44,9 @@ schemas! {
         "pattern": r"^(/[^,\x00-\x1f\x7f-\x9f]*)?$",
         "maxLength": limits::NAMESPACE_NAME_BYTES_MAX,
     }
-    OtherNamespace {
-        "description": "A namespace without its leading slash, or null for `/`.",
-        "type": ["string", "null"],
-        "pattern": r"^[^,\x00-\x1f\x7f-\x9f]*$",
-        "maxLength": limits::NAMESPACE_NAME_BYTES_MAX - 1,
-    }
     RoomName {
         "description": "A room name of at most `room_name_bytes_max` bytes (255 by default).",
         "type": "string",
-        "minLength": 1,
-        "maxLength": 255,
-    }
-    RequestRoom {
-        "description": "A room's name. A number stands for its digits.",
-        "type": ["string", "number"],
         "minLength": 1,
         "maxLength": 255,
     }
@@ -90,90 +80,44 @@ schemas! {
     Key {
         "description": "The idempotency key of a logged event, at most 256 bytes. Retries with the \
             same key produce one event with one offset.",
-        "type": ["string", "number", "null"],
+        "type": ["string", "null"],
         "maxLength": limits::KEY_BYTES_MAX,
     }
-    Absent { "description": "The same as a missing value.", "enum": [null, ""] }
-    OtherCount {
-        "description": "A count as a string. An empty or null count is missing.",
-        "type": ["string", "null"],
-        "pattern": r"^([0-9]+(\.0)?)?$",
-    }
-    OtherSwitch {
-        "description": "Another spelling of true or false. An empty or null switch is missing.",
-        "enum": [0, 1, "0", "1", "true", "false", "True", "False", "", null],
+    RequestOffset {
+        "description": "An offset from a response or from a client. Empty means none.",
+        "type": "string",
+        "pattern": r"^([0-9a-z]+(\.[0-9a-z]+\.[0-9a-z]+){1,2})?$",
     }
 }
 
 schemas! {
     inline: true,
-    Empty { "const": "" }
-    Name { "type": ["string", "number"] }
-    OptionalName { "type": ["string", "number", "null"] }
     After { "type": "string", "pattern": r"^([0-9a-z]+(\.[0-9a-z]+\.[0-9a-z]+){1,2})?$" }
+    Timeout {
+        "description": "How long to wait for acknowledgements, in milliseconds. 0 means the \
+            server's default.",
+        "type": "integer",
+        "minimum": 0,
+        "maximum": limits::ANSWER_WAIT_MAX.as_millis() as u64,
+    }
 }
-
-#[derive(JsonSchema)]
-#[schemars(untagged, inline)]
-pub(crate) enum Either<A, B> {
-    First(A),
-    Second(B),
-}
-
-pub(crate) type AnyNamespace = Either<Namespace, OtherNamespace>;
-pub(crate) type Event = Either<EventName, f64>;
-pub(crate) type Patterns = Either<Vec<Name>, Name>;
-pub(crate) type Switch = Either<bool, OtherSwitch>;
-pub(crate) type OrAbsent<T> = Either<T, Absent>;
 
 /// The sockets in any of these rooms. Default: every socket of the namespace. A socket's own room
 /// is named after its ID.
 #[derive(JsonSchema)]
-#[schemars(untagged, inline)]
-pub(crate) enum Target {
-    List(#[schemars(length(max = limits::TARGET_NAMES_MAX))] Vec<RequestRoom>),
-    One(RequestRoom),
-}
+#[schemars(inline)]
+pub(crate) struct Target(#[schemars(length(max = limits::TARGET_NAMES_MAX))] Vec<RoomName>);
 
 /// Exclude sockets in any of these rooms.
 #[derive(JsonSchema)]
-#[schemars(untagged, inline)]
-pub(crate) enum Except {
-    List(#[schemars(length(max = limits::TARGET_NAMES_MAX))] Vec<RequestRoom>),
-    One(RequestRoom),
-    Absent(Absent),
-}
+#[schemars(inline)]
+pub(crate) struct Except(#[schemars(length(max = limits::TARGET_NAMES_MAX))] Vec<RoomName>);
 
 #[derive(JsonSchema)]
-#[schemars(untagged, inline)]
-pub(crate) enum SomeRooms {
-    List(#[schemars(length(min = 1, max = limits::TARGET_NAMES_MAX))] Vec<RequestRoom>),
-    One(RequestRoom),
-}
-
-/// How long to wait for acknowledgements, in milliseconds. 0 means the server's default.
-#[derive(JsonSchema)]
-#[schemars(untagged, inline)]
-pub(crate) enum Timeout {
-    Number(#[schemars(range(max = limits::ANSWER_WAIT_MAX.as_millis() as u64))] u32),
-    Other(OtherCount),
-}
-
-#[derive(JsonSchema)]
-#[schemars(untagged)]
-pub(crate) enum RequestOffset {
-    Plain(Offset),
-    /// The offset that a client received with an event that a join replayed, or with the
-    /// acknowledgement of a join. No response has this form.
-    OfJoin(#[schemars(pattern(r"^[0-9a-z]+(\.[0-9a-z]+){4}$"))] String),
-    Empty(Empty),
-}
-
-/// Declares that a value matches only one variant of an untagged enum.
-pub(crate) fn exclusive(schema: &mut Schema) {
-    let variants = schema.remove("anyOf").unwrap();
-    schema.insert("oneOf".to_owned(), variants);
-}
+#[schemars(inline)]
+pub(crate) struct SomeRooms(
+    #[schemars(length(min = 1, max = limits::TARGET_NAMES_MAX))] Vec<RoomName>,
+);
 
 // The types of other crates. Because of `remote`, a copy fails to compile when its original
 // gains a field or a variant.

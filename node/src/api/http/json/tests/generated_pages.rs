@@ -1,5 +1,5 @@
-//! Generates the schemas of the JSON bodies in `openapi.json`. The rest of that file is
-//! hand-written.
+//! Generates the schemas of the JSON bodies in `openapi.json`, and adds the parameters that all
+//! routes have. The rest of that file is hand-written.
 //!
 //! Users generate clients from the document. The transforms therefore keep the released form of
 //! each schema, even where the form that schemars chooses accepts the same values.
@@ -14,9 +14,10 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::api::http::diagnostics::{DenialList, SlowList};
-use crate::api::http::json::{OPENAPI, fences, requests, responses};
-use crate::api::http::tests::schemas;
+use crate::api::http::json::{OPENAPI, fences, follow, requests, responses};
+use crate::api::http::scopes::rule;
 use crate::api::http::{admin, settings, status};
+use crate::backend::webhook;
 use crate::diagnostics::{Explanation, NamespaceList, Problems, SeriesReport};
 use crate::testing::check_generated;
 
@@ -44,9 +45,28 @@ fn the_openapi_schemas_match_the_rust_types() {
         let response = &mut document["paths"][path]["get"]["responses"]["200"];
         response["content"]["application/json"]["schema"] = schema.into();
     }
+    add_common_parameters(&mut document);
     let text = serde_json::to_string_pretty(&InOrderOf(&document, OPENAPI)).unwrap() + "\n";
     // JSON contains no NUL, so the generated part is the whole file.
     check_generated("node/src/api/http/json/openapi.json", "", "\0", &text);
+}
+
+/// Adds the parameters that middleware reads. A stream cannot be forwarded to another node.
+fn add_common_parameters(document: &mut Value) {
+    for (path, methods) in document["paths"].as_object_mut().unwrap() {
+        let node = (!rule(path).is_stream).then_some("node");
+        for operation in methods.as_object_mut().unwrap().values_mut() {
+            let operation = operation.as_object_mut().unwrap();
+            let listed = operation.entry("parameters").or_insert(json!([]));
+            let listed = listed.as_array_mut().unwrap();
+            for name in ["fields"].into_iter().chain(node) {
+                let reference = json!({ "$ref": format!("#/components/parameters/{name}") });
+                if !listed.contains(&reference) {
+                    listed.push(reference);
+                }
+            }
+        }
+    }
 }
 
 fn settings(form: fn(&mut Schema)) -> SchemaSettings {
@@ -55,6 +75,7 @@ fn settings(form: fn(&mut Schema)) -> SchemaSettings {
         .with_transform(RecursiveTransform(form))
 }
 
+/// The bodies that a node reads.
 fn request_schemas() -> Map<String, Value> {
     let mut generator = settings(request_form).for_deserialize().into_generator();
     generator.subschema_for::<admin::NoArguments>();
@@ -79,11 +100,11 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<fences::OpenNamespaces>();
     generator.subschema_for::<fences::ReleaseSplit>();
     generator.subschema_for::<fences::AcceptSplit>();
-    // Only query parameters refer to this schema.
-    generator.subschema_for::<schemas::RoomName>();
+    webhook::schemas::add_responses(&mut generator);
     generator.take_definitions(true)
 }
 
+/// The bodies that a node writes.
 fn response_schemas() -> Map<String, Value> {
     let mut generator = settings(response_form).for_serialize().into_generator();
     generator.subschema_for::<status::StatusResponse>();
@@ -105,6 +126,10 @@ fn response_schemas() -> Map<String, Value> {
     generator.subschema_for::<responses::StoredEvent>();
     generator.subschema_for::<fences::Released>();
     generator.subschema_for::<fences::Fences>();
+    generator.subschema_for::<follow::Logged>();
+    generator.subschema_for::<follow::Lifecycle>();
+    generator.subschema_for::<follow::Position>();
+    webhook::schemas::add_requests(&mut generator);
     generator.take_definitions(true)
 }
 
@@ -138,6 +163,7 @@ fn response_form(schema: &mut Schema) {
     if let Some(Value::Object(ok)) = schema.pointer_mut("/properties/ok") {
         ok.entry("const").or_insert(true.into());
     }
+    open_object(schema);
     common_form(schema);
 }
 
@@ -145,14 +171,33 @@ fn diagnostics_form(schema: &mut Schema) {
     if let Some(Value::Array(required)) = schema.get_mut("required") {
         required.retain(|name| !OPTIONAL.contains(&name.as_str().unwrap()));
     }
+    open_object(schema);
     plain_enum(schema);
     common_form(schema);
 }
 
-/// Removes the traces of Rust: integer widths, sets, `Default` values and wrapped comments.
+/// Allows unknown fields explicitly. Otherwise OpenAPI Generator's clients reject them.
+fn open_object(schema: &mut Schema) {
+    if schema.get("properties").is_some() {
+        schema.insert("additionalProperties".to_owned(), true.into());
+    }
+}
+
+/// Removes the traces of Rust: unsigned integers, sets, `Default` values and wrapped comments.
 fn common_form(schema: &mut Schema) {
-    for keyword in ["format", "uniqueItems", "default"] {
+    let format = schema.remove("format");
+    if format.is_some_and(|format| format.as_str().unwrap().contains("int")) {
+        // Without a format, generators choose 32 bits with a sign.
+        schema.insert("format".to_owned(), "int64".into());
+    }
+    for keyword in ["uniqueItems", "default"] {
         schema.remove(keyword);
+    }
+    // Some generators cannot read the schema `true`.
+    for pointer in ["/items", "/properties/data"] {
+        if let Some(any @ Value::Bool(true)) = schema.pointer_mut(pointer) {
+            *any = json!({});
+        }
     }
     if let Some(Value::String(text)) = schema.get_mut("description") {
         *text = text.replace('\n', " ").replace("`None`", "null");
