@@ -57,6 +57,7 @@ PYTHON2 ?= python2.7
 MANUAL := cluster-tests/manual
 BACKENDS := cluster-tests/backends
 LAUNCHERS := cluster-tests/launchers
+GENERATED := $(INTEROP)/generated
 SITE := .ci/site
 MUTANTS := .ci/mutants
 COUNTS := cluster-tests/bench/counts
@@ -77,6 +78,8 @@ PYTHON_SDK := client-sdk/python
 WHEELS := .tools/wheels
 VENV := .tools/venv
 PIP := $(VENV)/bin/pip install -q --disable-pip-version-check
+# The client generators have their own environment, because their dependencies are not those of the SDK.
+GENERATORS := .tools/generators
 # python-socketio 4 cannot share an environment with version 5, so its tests put it first on the module path.
 SOCKETIO_4 := .tools/python-socketio-4
 

@@ -8,7 +8,7 @@ interop: packages rust-client balancers ## Install the third-party clients and l
 
 js-client: $(INTEROP)/node_modules
 
-packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(SOCKETIO_4)/ready \
+packages: $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(SOCKETIO_4)/ready $(GENERATORS)/ready \
 	$(addsuffix /node_modules,$(INTEROP) $(MANUAL) $(PEER_NODE) $(DEMO) $(SCRIPT_CHECKS) $(WEB_EXAMPLE) $(LOWEST))
 
 rust-client:
@@ -66,6 +66,11 @@ $(VENV)/installed: $(WHEELS)/ready
 
 $(VENV)/nats: $(INTEROP)/nats-requirements.txt $(VENV)/created
 	$(PIP) -r $<
+	@touch $@
+
+$(GENERATORS)/ready: $(GENERATED)/requirements.txt | $(VENV)/created
+	python3 -m venv --clear $(@D)
+	$(@D)/bin/pip install -q --disable-pip-version-check -r $<
 	@touch $@
 
 $(SOCKETIO_4)/ready: $(INTEROP)/python/requirements-v4.txt | $(VENV)/installed

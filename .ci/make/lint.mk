@@ -29,8 +29,12 @@ lint-all: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/n
 	$(VENV)/bin/mypy --strict --no-error-summary $(MUTANTS)
 	MYPYPATH=$(LAUNCHERS) $(VENV)/bin/mypy --strict --no-error-summary $(COUNTS)
 	$(VENV)/bin/mypy --strict --no-error-summary $(FIGURES)
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(GENERATED)
+	MYPYPATH=$(LAUNCHERS) $(GENERATORS)/bin/mypy --strict --no-error-summary $(GENERATED)/*.py
 	$(VENV)/bin/mypy --strict --no-error-summary --disable-error-code import-untyped helm/tests/chart.py
 	MYPYPATH=helm $(VENV)/bin/mypy --strict --no-error-summary helm/e2e
+
+lint-all: $(GENERATORS)/ready
 
 web-lint: $(WEB_CLIENT)/dist/ready ## Check @roomcast/client, and that the demo has its current bundle
 	cd $(WEB_CLIENT) && npm run --silent lint

@@ -34,6 +34,11 @@ backends: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready ## Test the
 	ROOMCAST_BIN=$(TESTED_BIN) EMBEDDED_BIN=$(TARGET)/debug/examples/embedded-backend PYTHON=$(abspath $(VENV))/bin/python \
 		node --test-reporter=spec $(BACKENDS)/contract.test.mjs
 
+.PHONY: generated-clients
+generated-clients: $(if $(PREBUILT),,build) $(GENERATORS)/ready ## Generate Go and Python clients from the OpenAPI document, and run them against a node
+	@.ci/need "java -version" default-jre-headless
+	ROOMCAST_BIN=$(TESTED_BIN) PYTHONPATH=$(LAUNCHERS) $(GENERATORS)/bin/python -B -m unittest discover -q -s $(GENERATED)
+
 chart: build $(VENV)/ready ## Check the Helm chart with a real Helm, against the binary's own flags
 	ROOMCAST_BIN=$(BIN) $(VENV)/bin/python helm/check
 

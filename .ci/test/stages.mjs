@@ -53,6 +53,7 @@ const ALL = [
     optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),
     optimised({ target: "cluster-extras", about: "long cluster tests and rarer clients", after: ["rust-client"], nightly: true }),
     optimised({ target: "test-manual", about: "the manual's examples", after: ["rust-client", "old-releases"], nightly: true }),
+    optimised({ target: "generated-clients", about: "Go and Python clients from the OpenAPI document", nightly: true }),
     optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["old-releases"], nightly: true }),
   ],
   [
