@@ -41,12 +41,12 @@ async function post([node], route, body) {
   return (await globalThis.fetch(`http://${node}/v1/${route}`, request)).json();
 }
 
-/** Returns a function that waits for the warning about a namespace. */
+/** Returns a function that waits for a warning. On a busy machine, only the reminder after a minute may have the final reason. */
 function watchWaits(t) {
   const messages = [], listener = ({ code, message }) => code === "ROOMCAST_WAITING" && messages.push(message);
   process.on("warning", listener);
   t.after(() => process.off("warning", listener));
-  return (pattern, count = 1) => until(() => messages.filter((message) => pattern.test(message)).length >= count, 40_000);
+  return (pattern, count = 1) => until(() => messages.filter((message) => pattern.test(message)).length >= count, 100_000);
 }
 
 test("an arriving namespace is reported and delays no other namespace", async (t) => {
@@ -91,7 +91,7 @@ test("a full namespace is reported, and delays neither another namespace nor its
   t.after(() => emitter.outbox.stop());
   // This event needs more memory than the smallest ones, so it does not fit if a few bytes become free.
   emitter.of("/full").to(Array.from({ length: 900 }, (_, index) => `new:${index}`)).emit("waits");
-  adapter.io.emit("waits");
+  for (let count = 0; count < 5000; count++) adapter.io.emit("waits");
   await warned(/"\/full" have waited .*memory_full/, 2);
   emitter.of("/quiet").emit("arrives");
   await until(() => quiet.names.includes("arrives"));
