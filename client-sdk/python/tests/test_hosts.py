@@ -34,6 +34,7 @@ SERVERS = {
     "uvicorn workers": (f"{UVICORN} --workers 2", "websocket"),
     "granian asgi": (f"{GRANIAN} asgi asgi:app", "websocket"),
     "granian wsgi": (f"{GRANIAN} wsgi --blocking-threads 4 wsgi:app", "polling"),
+    "multiprocessing": ("child PORT", "websocket"),
     "no signal handler": ("flask --app wsgi run --port PORT", "websocket"),
 }
 
@@ -72,7 +73,9 @@ async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str
     command, transport = SERVERS[host]
     port = scene.world.enter_context(claim_ports()).getsockname()[1] + 1
     mode = "gevent" if "gevent" in host else "threading"
-    process = scene.start(command.replace("PORT", str(port)), MODE=mode)
+    # That event waits for the whole queue, so most cases have none.
+    last_event = "stopped" if host == "uvicorn workers" else ""
+    process = scene.start(command.replace("PORT", str(port)), MODE=mode, LAST_EVENT=last_event)
     await until(lambda: is_listening(port))
     peer = await scene.world.peer(f"http://127.0.0.1:{port}", transport=transport)
     peer.io.reconnection = False
@@ -90,8 +93,8 @@ async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str
     await received([scene.observer], *EXPECTED[-1])
     await until(lambda: process.poll() is not None)
     assert [event for event in scene.observer.events if event[0] == "n"] == EXPECTED
-    if "asgi:app" in command:
-        await received([scene.observer], "stopped")
+    if last_event:
+        await received([scene.observer], last_event)
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent", "solo"])

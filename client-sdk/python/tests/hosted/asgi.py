@@ -1,7 +1,9 @@
-"""An ASGI application that also emits while it shuts down."""
+"""An ASGI application. With `LAST_EVENT`, it also emits while it shuts down."""
+
+import os
 
 import socketio
-from common import NUMBERS, OPTIONS, handlers
+from common import NUMBERS, OPTIONS, PAUSE_S, handlers
 
 from roomcast.manager import AsyncRoomcastManager
 
@@ -15,11 +17,13 @@ at_startup: list[object] = []
 async def count(_: str) -> tuple[bool, bool]:
     for number in NUMBERS:
         await server.emit("n", number, namespace="/control")
+        await server.sleep(PAUSE_S)
     return handlers() == at_startup, server.manager._outbox.is_unflushed
 
 
 async def stop() -> None:
-    await server.emit("stopped", namespace="/control")
+    if event := os.environ["LAST_EVENT"]:
+        await server.emit(event, namespace="/control")
 
 
 server.on("count", count, namespace="/control")

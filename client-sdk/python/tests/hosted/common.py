@@ -6,8 +6,9 @@ import signal
 from typing import Any
 
 OPTIONS: dict[str, Any] = json.loads(os.environ["OPTIONS"])
-# The first message is in flight, and the others wait in the queue.
 NUMBERS = range(3)
+PAUSE_S = 0.05
+"""After this pause, the first message is in flight, so the others wait in the queue."""
 
 
 def handlers() -> list[object]:

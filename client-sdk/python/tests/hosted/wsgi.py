@@ -2,7 +2,7 @@
 
 import os
 
-from common import NUMBERS, OPTIONS, handlers
+from common import NUMBERS, OPTIONS, PAUSE_S, handlers
 from flask import Flask
 from flask_socketio import SocketIO
 
@@ -19,6 +19,7 @@ assert handlers() == at_import
 def count() -> tuple[bool, bool]:
     for number in NUMBERS:
         server.emit("n", number, namespace="/control")
+        server.sleep(PAUSE_S)
     is_own = (getattr(handler, "__module__", "").startswith("roomcast") for handler in handlers())
     return not any(is_own), manager._outbox.is_unflushed
 
