@@ -142,6 +142,21 @@ concurrently("a server client", () => {
     }
   });
 
+  it("stops waiting for nodes that all refuse connections, unless a publish is to wait", async () => {
+    const closed = await startProxy([]);
+    closed.close();
+    let isDown = true;
+    const server = open({ timeout: 600_000, fetch: (url, init) => fetch(isDown ? closed.url : url, init) });
+    const room = unique();
+    const patient = server.publish(room, "n", "patient", { waitForCluster: true });
+    // These publishes need two batches.
+    const calls = [server.history(room), ...range(1001).map((number) => server.publish(room, "n", number))];
+    await Promise.all(calls.map((call) => failsWith(call, "unavailable")));
+    isDown = false;
+    await patient;
+    assert.deepEqual(await readAll(server, room), ["patient"]);
+  });
+
   it("rejects a missing value before it can select every socket or another namespace", async () => {
     const server = open();
     for (const rooms of [[], "", undefined, [null]]) await failsWith(server.publish(rooms, "n"), "invalid");

@@ -123,19 +123,20 @@ export class Answers {
     });
   }
 
-  /** Publishes the chunks that arrive in `pending`, until the answer has ended. */
+  /** Publishes the chunks that arrive in `pending`, until the answer has ended. No request waits for it, so it outlasts a short outage. */
   async #write([room, index]: [string, string], pending: unknown[], ended: AbortSignal): Promise<void> {
-    const { id: start } = await this.#store.publish(index, "start");
+    const { id: start } = await this.#store.publish(index, "start", undefined, { waitForCluster: true });
+    const options = { key: null, waitForCluster: true };
     let number = 0;
     for (let text = "", sentAt = performance.now(); text || pending.length || !ended.aborted; ) {
       if (!text) await sleep(PART_EVERY_MS, ended);
       text += toLines(pending.splice(0));
       if (!text && performance.now() - sentAt < this.#silenceMs / HEARTBEATS) continue;
-      await this.#store.publish(room, "part", { start, number: number++, text: text.slice(0, PART_LENGTH_MAX) }, { key: null });
+      await this.#store.publish(room, "part", { start, number: number++, text: text.slice(0, PART_LENGTH_MAX) }, options);
       text = text.slice(PART_LENGTH_MAX);
       sentAt = performance.now();
     }
-    await this.#store.publish([room, index], "part", { start, number, text: "", isLast: true }, { key: null });
+    await this.#store.publish([room, index], "part", { start, number, text: "", isLast: true }, options);
   }
 
   async *#read(room: string, start: string, cancelled: AbortSignal): AsyncGenerator<unknown, void> {

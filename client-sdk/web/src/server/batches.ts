@@ -7,6 +7,7 @@ import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { WireError } from "../wire.js";
 import { ATTEMPT_MS, Failure, type Http } from "./http.js";
+import type { Outage } from "./outage.js";
 
 /** The API's limit. */
 const BATCH_EVENTS_MAX = 1000;
@@ -28,6 +29,8 @@ interface Publish {
   uncertain: number;
   /** Whether it gets a batch of its own, because one of the publishes in its batch was invalid. */
   isAlone?: boolean;
+  /** It is missing if the publish waits for a cluster that is down. */
+  outage?: Outage | undefined;
 }
 
 interface Queue {
@@ -40,7 +43,7 @@ interface Queue {
   failures: number;
 }
 
-const isPending = ({ offset, failure }: Publish) => offset === undefined && failure?.isTemporary !== false;
+const isPending = ({ offset, failure, outage }: Publish) => offset === undefined && failure?.isTemporary !== false && !outage?.isLasting;
 
 function nextBatch({ publishes }: Queue): Publish[] {
   const batch: Publish[] = [];
@@ -61,10 +64,10 @@ export class Batches {
   constructor(readonly http: Http) {}
 
   /** Returns the event's offset. */
-  async publish(namespace: string, json: string): Promise<string> {
+  async publish(namespace: string, json: string, waitsForCluster: boolean): Promise<string> {
     const queue: Queue = this.#queues.get(namespace) ?? { publishes: new Set(), busyUntil: 0, waiting: new Set(), failures: 0 };
     if (queue.publishes.size >= PENDING_MAX) throw new RoomcastError("overloaded", `${PENDING_MAX} publishes are already pending`);
-    const publish: Publish = { json, uncertain: 0 };
+    const publish: Publish = { json, uncertain: 0, outage: waitsForCluster ? undefined : this.http.watchOutage() };
     const deadline = performance.now() + this.http.timeout;
     this.#queues.set(namespace, queue);
     queue.publishes.add(publish);
@@ -112,6 +115,12 @@ export class Batches {
         if (!result.isUncertain) publish.uncertain--;
         if (result.isTemporary) retried = result;
       }
+    }
+    // The publishes that did not fit into the batch face the same cluster.
+    for (const publish of queue.publishes) {
+      if (!isPending(publish)) continue;
+      publish.outage?.record(results instanceof Failure ? results : {});
+      if (publish.outage?.isLasting) publish.failure = results as Failure;
     }
     // A node that rejects single events responds with 200.
     if (retried && Array.isArray(results)) this.http.leave();

@@ -62,7 +62,7 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,
     name: Name,
-    ...[data, { key, except, sender } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions<Data>]>
+    ...[data, { key, except, sender, waitForCluster = false } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions<Data>]>
   ): Promise<{ id: string }> {
     const namespace = this.#namespace;
     // The API rejects a whole batch for a field of the wrong type.
@@ -71,7 +71,7 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
     const target = { namespace, rooms: roomList(rooms), except: except?.length ? roomList(except) : [] };
     const user = sender && { identity: sender.identity, data: sender.data };
     const json = encode({ ...target, event: name, key: key === null ? key : key || randomKey(), sender: user }, data);
-    return { id: await this.#batches.publish(namespace, json) };
+    return { id: await this.#batches.publish(namespace, json, waitForCluster) };
   }
 
   async history(room: string, { after, before, last, limit }: HistoryOptions = {}): Promise<HistoryPage<Events, Data>> {

@@ -4,6 +4,7 @@ import { checkCount, RoomcastError } from "../errors.js";
 import { TIMEOUT_MS } from "../request.js";
 import { backoff } from "../scope.js";
 import { type Failure as FailedReply, isTemporary, isUncertain, type WireError } from "../wire.js";
+import { Outage } from "./outage.js";
 import type { ServerOptions } from "./types.js";
 
 /** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
@@ -13,7 +14,8 @@ const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
 
 /** The failure of one attempt. */
 export class Failure extends Error {
-  constructor(readonly wire: WireError, cause?: unknown) {
+  /** `unreachable` is the address of a node that has refused the connection, or whose name is unknown. */
+  constructor(readonly wire: WireError, cause?: unknown, readonly unreachable?: string) {
     super(wire.message, { cause });
   }
 
@@ -89,6 +91,11 @@ export class Http {
     return failures % this.#urls.length ? 0 : Math.max(wire.retry_after_ms ?? 0, backoff(rounds - 1, 100, 2000));
   }
 
+  /** Returns a record for the attempts of a new call. */
+  watchOutage(): Outage {
+    return new Outage(new Set(this.#urls).size);
+  }
+
   /** Makes one attempt, and passes a successful response to `read`. It throws a `Failure`. */
   async attempt<Value>({ route, query, body }: Request, signal: AbortSignal, read: (response: Response, url: string) => Promise<Value>): Promise<Value> {
     const turn = (this.#turn ??= Math.floor(Math.random() * this.#urls.length));
@@ -122,9 +129,10 @@ export class Http {
     if (this.#turn === turn) this.#turn++;
   }
 
-  /** Repeats a request after temporary failures, until the timeout. The request must be safe to repeat. */
+  /** Repeats a request after temporary failures, until the timeout or a lasting outage. The request must be safe to repeat. */
   async call<Reply>(request: Request): Promise<Reply> {
     const deadline = performance.now() + this.timeout;
+    const outage = this.watchOutage();
     let mayBeApplied = false;
     for (let failures = 1; ; failures++) {
       try {
@@ -133,7 +141,8 @@ export class Http {
         const failure = error as Failure;
         const pause = this.pause(failures, failure);
         mayBeApplied ||= !!request.body && failure.isUncertain;
-        if (!failure.isTemporary || performance.now() + pause >= deadline) throw failure.toError(mayBeApplied);
+        outage.record(failure);
+        if (!failure.isTemporary || outage.isLasting || performance.now() + pause >= deadline) throw failure.toError(mayBeApplied);
         await sleep(pause);
       }
     }
@@ -143,8 +152,8 @@ export class Http {
 function toFailure(cause: unknown, url: string): Failure {
   const { message, code, cause: inner } = cause as { message?: string; code?: unknown; cause?: { code?: unknown } };
   const reason = String(inner?.code ?? code);
-  const isUnsent = UNSENT.test(reason);
-  return new Failure({ code: isUnsent ? "unavailable" : "unknown_outcome", message: `cannot reach ${url}: ${isUnsent ? reason : message}` }, cause);
+  if (UNSENT.test(reason)) return new Failure({ code: "unavailable", message: `cannot reach ${url}: ${reason}` }, cause, url);
+  return new Failure({ code: "unknown_outcome", message: `cannot reach ${url}: ${message}` }, cause);
 }
 
 /** Returns the body of a successful response. A proxy, or another kind of server, can respond with anything. */

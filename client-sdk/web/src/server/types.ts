@@ -23,6 +23,8 @@ export interface ServerPublishOptions<Data = unknown> {
   except?: readonly string[];
   /** Publishes on behalf of a user. Readers get this `sender` with the origin `server`. */
   sender?: { identity: string; data?: Data };
+  /** Retries until the client's `timeout` even if no node accepts connections. By default, the call then fails within seconds. */
+  waitForCluster?: boolean;
 }
 
 export interface DeleteOptions {
