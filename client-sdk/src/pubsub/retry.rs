@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::backoff::{Backoff, BackoffOptions};
 use crate::event::Args;
@@ -17,6 +17,9 @@ pub(crate) const RETRY_BACKOFF: BackoffOptions = BackoffOptions {
     jitter: 0.5,
 };
 
+/// A publish that takes longer logs a warning. An election or a reconnect takes less time.
+const LONG_WAIT: Duration = Duration::from_secs(5);
+
 /// What the failed attempts of a publish have shown.
 #[derive(Default)]
 struct Attempts {
@@ -30,6 +33,8 @@ impl Pubsub {
     /// repeats the publish with the same idempotency key, which is random unless `target` has one.
     ///
     /// Concurrent calls can overtake each other. To keep an order, await each call.
+    ///
+    /// A call that waits for more than five seconds logs a warning through `tracing`.
     ///
     /// # Errors
     /// [`ErrorCode::UnknownOutcome`] if an attempt may have been applied, and then the
@@ -65,8 +70,15 @@ impl Pubsub {
     ) -> Result<Published, PubsubError> {
         let mut backoff = Backoff::new(RETRY_BACKOFF);
         let login = self.socket.core().login();
+        let long_at = Instant::now() + LONG_WAIT;
         loop {
-            let session = self.connected_session().await?;
+            let session = match timeout_at(long_at, self.connected_session()).await {
+                Ok(session) => session?,
+                Err(_elapsed) => {
+                    self.log_wait("the socket is not connected");
+                    self.connected_session().await?
+                }
+            };
             if !self.socket.core().is_user_of(login) {
                 let message = "the socket's user changed before the publish was acknowledged";
                 return Err(PubsubError::new(ErrorCode::Unavailable, message));
@@ -93,9 +105,25 @@ impl Pubsub {
             if !error.is_temporary() {
                 return Err(error);
             }
+            let delay = backoff.delay_after(retry_after, rand::random());
+            if Instant::now() + delay >= long_at {
+                self.log_wait(&error.to_string());
+            }
             attempts.last_error = Some(error);
-            sleep(backoff.delay_after(retry_after, rand::random())).await;
+            sleep(delay).await;
         }
+    }
+
+    /// Logs at most one warning per socket and [`LONG_WAIT`], however many publishes wait.
+    fn log_wait(&self, cause: &str) {
+        let mut logged_at = self.socket.core().wait_logged_at.lock();
+        if logged_at.is_some_and(|at| at.elapsed() < LONG_WAIT) {
+            return;
+        }
+        *logged_at = Some(Instant::now());
+        drop(logged_at);
+        let namespace = self.socket.namespace();
+        tracing::warn!(namespace, cause, "a publish is delayed, and is retried");
     }
 
     /// Sends a request once. Also returns the server's retry time, because the released

@@ -51,6 +51,8 @@ pub(crate) struct SocketCore {
     /// The status for new sessions, if the subscription has one. It is locked during a request, so
     /// that a restored status cannot overwrite a newer one.
     pub(crate) status: OnceLock<tokio::sync::Mutex<(Login, Value)>>,
+    /// When a publish has last logged that it waits.
+    pub(crate) wait_logged_at: Mutex<Option<tokio::time::Instant>>,
 }
 
 /// The arguments of [`SocketCore::new`].
@@ -188,6 +190,7 @@ impl SocketCore {
             negotiated: parts.negotiated,
             retry_policy: parts.retry_policy,
             status: OnceLock::new(),
+            wait_logged_at: Mutex::new(None),
         }
     }
 
