@@ -14,14 +14,14 @@ lint-all: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/n
 	$(CARGO) check -p roomcast-client
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test $(BACKENDS) \
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test $(BACKENDS) $(PUBLISHERS) $(TROUBLES) \
 		$(LAUNCHERS) $(LOWEST)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p .ci/test
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(LAUNCHERS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(SCRIPT_CHECKS)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(PEER_NODE)
 	cd $(NODE_BACKEND) && npm run --silent lint
-	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(COUNTS) $(FIGURES) $(BACKENDS) $(LAUNCHERS) helm helm/e2e
+	$(VENV)/bin/ruff check --quiet --line-length 110 $(EXAMPLE) $(STREAM) $(MANUAL) $(SITE) $(PACKAGING) $(MUTANTS) $(COUNTS) $(FIGURES) $(BACKENDS) $(PUBLISHERS) $(LAUNCHERS) helm helm/e2e
 	$(VENV)/bin/mypy --strict --no-error-summary $(STREAM)
 	$(VENV)/bin/mypy --strict --no-error-summary $(MANUAL)/run.py
 	$(VENV)/bin/mypy --strict --no-error-summary $(SITE)

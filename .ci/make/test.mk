@@ -2,7 +2,7 @@
 
 ##@ Further tests
 
-.PHONY: test-all test-manual python python-versions web backends chart e2e-k8s autobahn guard sim-check main-programs test-programs main-tests \
+.PHONY: test-all test-manual python python-versions web backends publishers chart e2e-k8s autobahn guard sim-check main-programs test-programs main-tests \
 	local-tests search-tests cluster-suite cluster-extras upgrade-tests portable-tests doc-tests script-tests old-releases sim-program
 
 test-all: ## Run every test and check that `make test` omits; STRICT=1 turns a skipped test into a failure
@@ -33,6 +33,10 @@ node-versions: $(if $(PREBUILT),,build) $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)
 backends: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready ## Test the backend contract with Node.js, Python, webhooks and embedded Rust; ONLY=python selects
 	ROOMCAST_BIN=$(TESTED_BIN) EMBEDDED_BIN=$(TARGET)/debug/examples/embedded-backend PYTHON=$(abspath $(VENV))/bin/python \
 		node --test-reporter=spec $(BACKENDS)/contract.test.mjs
+
+publishers: test-programs $(VENV)/installed $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready ## Test the publisher contract with every SDK; ONLY=Emitter selects
+	ROOMCAST_BIN=$(TESTED_BIN) RUST_PUBLISHER_BIN=$(TARGET)/debug/examples/rust-publisher PYTHON=$(abspath $(VENV))/bin/python \
+		node --test-reporter=spec $(PUBLISHERS)/contract.test.mjs
 
 .PHONY: generated-clients
 generated-clients: $(if $(PREBUILT),,build) $(GENERATORS)/ready ## Generate Go and Python clients from the OpenAPI document, and run them against a node

@@ -46,6 +46,7 @@ const ALL = [
     optimised({ target: "python", about: "the Python package" }),
     optimised({ target: "python-versions", about: "the Python package with other versions of its dependencies", nightly: true }),
     optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
+    optimised({ target: "publishers", about: "the contract of the SDKs' publishers" }),
     optimised({ target: "web", about: "the package for browsers" }),
     optimised({ target: "node-versions", about: "the npm packages with their lowest and newest dependencies", nightly: true }),
     optimised({ target: "page-web", about: "the React example in Chromium and Firefox", nightly: true }),

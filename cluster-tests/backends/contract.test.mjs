@@ -6,20 +6,20 @@ import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { SECRET } from "./database.mjs";
 import { Deployment } from "./deployment.mjs";
-import { SCENARIOS } from "./scenarios.mjs";
+import { SCENARIOS, TROUBLES } from "./scenarios.mjs";
 
 const { ROOMCAST_BIN, EMBEDDED_BIN, PYTHON, ONLY } = process.env;
 assert.ok(ROOMCAST_BIN && EMBEDDED_BIN && PYTHON, "run these tests with `make backends`");
 
 const path = (name) => fileURLToPath(new URL(name, import.meta.url));
-const waitingNode = () => [ROOMCAST_BIN, "serve", "--backend-policies", "/=wait"];
+const waitingNode = () => [ROOMCAST_BIN, "serve", "--backend-policies", "/*=wait"];
 
 /** The commands of each kind. As in Socket.IO, a socket stays connected if its `connection` listener fails in Node.js. */
 const KINDS = {
   node: { node: waitingNode, application: [process.execPath, path("applications/node.mjs")], keepsFailedSocket: true },
   python: { node: waitingNode, application: [PYTHON, "-B", path("applications/python.py")], hidesRecovery: true },
   webhook: {
-    node: (hooks) => [ROOMCAST_BIN, "serve", "--webhooks", `/=http://${hooks}/`],
+    node: (hooks) => [ROOMCAST_BIN, "serve", "--webhooks", `/*=http://${hooks}/`],
     application: [process.execPath, path("applications/webhook.mjs")],
   },
   embedded: { node: () => [EMBEDDED_BIN] },
@@ -28,15 +28,15 @@ assert.ok(!ONLY || ONLY in KINDS, `ONLY must be one of: ${Object.keys(KINDS).joi
 
 test("the manual's contract lists the tested scenarios", () => {
   const rows = readFileSync(path("../../docs/concepts/backends.md"), "utf8").matchAll(/^\| \*\*(.+?)\*\*/gm);
-  assert.deepEqual([...rows].map(([, name]) => name), Object.keys(SCENARIOS));
+  assert.deepEqual([...rows].map(([, name]) => name), Object.keys({ ...SCENARIOS, ...TROUBLES }));
 });
 
-describe("the backend contract", { concurrency: true }, () => {
+const contract = (scenarios) => () => {
   for (const name of ONLY ? [ONLY] : Object.keys(KINDS)) {
     test(name, async (context) => {
-      const it = await Deployment.create(KINDS[name]);
+      const it = await Deployment.create(KINDS[name], scenarios === TROUBLES);
       context.after(() => it.stop());
-      for (const [title, scenario] of Object.entries(SCENARIOS)) {
+      for (const [title, scenario] of Object.entries(scenarios)) {
         let hasPassed = false;
         await context.test(title, { timeout: 180_000 }, async () => {
           await scenario(it);
@@ -48,4 +48,8 @@ describe("the backend contract", { concurrency: true }, () => {
       }
     });
   }
-});
+};
+
+// The tables run one after the other, so that a flood does not disturb the scenarios that depend on timing.
+describe("the backend contract", { concurrency: true }, contract(SCENARIOS));
+describe("the backend contract in a troubled cluster", { concurrency: true }, contract(TROUBLES));

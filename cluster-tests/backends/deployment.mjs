@@ -1,38 +1,41 @@
 // Three nodes and one application, with a single address for the clients and a single address for the application.
-import { setTimeout as sleep } from "node:timers/promises";
 import { proxy } from "../../client-sdk/node-backend/test/proxy.mjs";
 import { Cluster } from "../launchers/launcher.mjs";
+import { until } from "../troubles/api.mjs";
+import { FLAGS as SMALL_MEMORY } from "../troubles/full.mjs";
+import { links } from "../troubles/links.mjs";
 import { database } from "./database.mjs";
 import { io } from "./packages.mjs";
 
 /** With this delay, a busy client always has events in flight. */
 const CLIENT_DELAY_MS = 25;
 
-export async function until(what, holds, ms = 60_000) {
-  for (const deadline = Date.now() + ms; !await holds(); await sleep(25)) {
-    if (Date.now() > deadline) throw new Error(`timed out waiting until ${what}`);
-  }
-}
-
 export class Deployment {
   sockets = [];
   #cluster;
   #streamNode;
 
-  static async create(kind) {
+  /** A deployment for troubles is started at once. */
+  static async create(kind, isForTroubles) {
     const it = new Deployment(), cluster = await Cluster.create();
     it.#cluster = cluster;
     it.kind = kind;
     it.db = await database();
     it.nodes = cluster.nodes.map((node) => Object.assign(node, { isUp: true }));
-    it.front = await proxy(() => it.firstNode.client, CLIENT_DELAY_MS);
+    it.front = await proxy(() => it.firstNode?.client, CLIENT_DELAY_MS);
     it.api = await proxy(() => {
       it.#streamNode = it.firstNode;
-      return it.#streamNode.api;
+      return it.#streamNode?.api;
     });
     it.hooks = await proxy(() => `127.0.0.1:${it.application?.port ?? cluster.sparePorts[0]}`);
     cluster.command = [...kind.node(it.hooks.address), "--mode", "development", "--groups", "1"];
     cluster.env = { DATABASE_PORT: it.db.port };
+    if (!isForTroubles) return it;
+    it.limitLinks = await links(cluster);
+    cluster.env.WITH_QUIET = "1";
+    cluster.command.push(...SMALL_MEMORY);
+    await cluster.start();
+    if (kind.application) await it.startApplication();
     return it;
   }
 
@@ -71,8 +74,8 @@ export class Deployment {
   }
 
   /** Returns an unmodified client. `seen` has everything that it received. */
-  client(name, node = undefined, options = {}) {
-    const socket = io(`http://${node ? node.client : this.front.address}`, {
+  client(name, node = undefined, { namespace = "/", ...options } = {}) {
+    const socket = io(`http://${node ? node.client : this.front.address}${namespace}`, {
       auth: { name }, query: { name }, forceNew: true, transports: ["websocket"], reconnectionDelayMax: 1000, ...options,
     });
     socket.seen = [];

@@ -5,4 +5,4 @@ const require = createRequire(new URL("../../client-sdk/node-backend/", import.m
 
 export const { Server } = require("socket.io");
 export const { io } = require("socket.io-client");
-export const { useRoomcast } = require("@roomcast/backend");
+export const { createAdapter, Emitter, useRoomcast } = require("@roomcast/backend");

@@ -1,8 +1,10 @@
-// The scenarios of docs/concepts/backends.md. They run in this order on one deployment, which each leaves healthy.
+// The scenarios of docs/concepts/backends.md. Those of a table run in this order on one deployment, which each leaves healthy.
 import assert from "node:assert/strict";
 import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { until } from "./deployment.mjs";
+import { until } from "../troubles/api.mjs";
+import { whileFull } from "../troubles/full.mjs";
+import { whileOverloaded } from "../troubles/overload.mjs";
 
 /** The promised time in which an application leaves a hung node, and a margin for a busy machine. */
 const HUNG_NODE_MS = 15_000 + 5000;
@@ -10,6 +12,11 @@ const HUNG_NODE_MS = 15_000 + 5000;
 const OPPORTUNITY_MS = 1000;
 /** Longer than a draining node waits for an acknowledgement. */
 const SLOW_HANDLER_MS = 2500;
+
+/** Longer than a node lets a publish wait before it rejects the publish. */
+const OVERLOAD_MS = 4000;
+/** A quiet namespace needs about a second for an event. A busy machine gets a wide margin. */
+const QUIET_EVENT_MS = 15_000;
 
 /** Even a slow machine handles such a client's last events before the client resumes. */
 const UNHURRIED = { reconnectionDelay: 2000, reconnectionDelayMax: 2000, randomizationFactor: 0 };
@@ -106,6 +113,41 @@ async function failNode(it, signal) {
   await it.startNode(node);
 }
 
+/** Returns a served client that sends events, and whose broadcasts an observer on another node receives. */
+async function sender(it, namespace) {
+  const clients = [it.client("sender", undefined, { namespace }), it.client("observer", it.nodes.at(-1), { namespace })];
+  const [socket, observer] = await Promise.all(clients.map(served)), acknowledgements = new Map(), arrived = [];
+  observer.on("done", (id) => acknowledgements.has(id) && arrived.push(id));
+  const sent = {
+    socket,
+    arrived,
+    /** Sends an event, and returns its ID. */
+    send() {
+      const id = `sent-${events++}`;
+      acknowledgements.set(id, undefined);
+      socket.emit("work", id, (acknowledgement) => acknowledgements.set(id, acknowledgement));
+      return id;
+    },
+    async roundTrip(ms = undefined) {
+      const id = sent.send();
+      await until(`an event of ${namespace} is acknowledged and broadcast`, () => acknowledgements.get(id) === id && arrived.includes(id), ms);
+    },
+    /** How many of its events were acknowledged with an error, or have caused a call of `onError`. */
+    failures: (code) => [...acknowledgements.values()].filter((each) => each?.ok === false).length + it.db.count(`onError ${code}`),
+    /** Each broadcast must have arrived once and in order, unless its failure was reported with this code. */
+    async verify(code) {
+      await sent.roundTrip();
+      const ids = [...acknowledgements.keys()], isConfirmed = (id) => acknowledgements.get(id)?.ok !== false;
+      assert.deepEqual(ids.filter((id) => it.db.count(`finish ${id}`) !== 1), []);
+      assert.deepEqual(arrived, [...new Set(arrived)]);
+      assert.deepEqual(arrived.filter(isConfirmed), ids.filter((id) => isConfirmed(id) && arrived.includes(id)));
+      const unreported = ids.filter((id) => isConfirmed(id) && !arrived.includes(id));
+      assert.ok(unreported.length <= it.db.count(`onError ${code}`), `these broadcasts were lost silently: ${unreported}`);
+    },
+  };
+  return sent;
+}
+
 export const SCENARIOS = {
   async "The application starts"(it) {
     const release = it.db.hold("start");
@@ -187,4 +229,44 @@ export const SCENARIOS = {
   "A node dies": (it) => failNode(it, "SIGKILL"),
 
   "A node hangs": (it) => failNode(it, "SIGSTOP"),
+};
+
+/** These need a deployment with little memory and with links that can be slowed down. Its application is already running. */
+export const TROUBLES = {
+  async "The cluster is down"(it) {
+    const { application } = it, [main, quiet] = await Promise.all([sender(it, "/"), sender(it, "/quiet")]);
+    const finish = application && await startHandler(it, main.socket);
+    await Promise.all(it.nodes.map((node) => it.signal(node, "SIGKILL")));
+    await finish?.();
+    await sleep(OPPORTUNITY_MS);
+    await Promise.all(it.nodes.map((node) => it.startNode(node)));
+    await Promise.all([main.socket, quiet.socket, it.client("newcomer")].map(served));
+    await Promise.all([main.verify(), quiet.verify()]);
+    if (application) assert.deepEqual([application.exitCode, application.signalCode], [null, null]);
+  },
+
+  async "The cluster is overloaded"(it) {
+    const [busy, quiet] = await Promise.all([sender(it, "/"), sender(it, "/quiet")]);
+    await whileOverloaded(it, "/", async () => {
+      for (const end = Date.now() + OVERLOAD_MS; Date.now() < end; await sleep(OPPORTUNITY_MS / 4)) {
+        busy.send();
+        await quiet.roundTrip(QUIET_EVENT_MS);
+      }
+    });
+    await Promise.all([busy.verify("overloaded"), quiet.verify()]);
+  },
+
+  async "A namespace is full"(it) {
+    const [full, quiet] = await Promise.all([sender(it, "/"), sender(it, "/quiet")]);
+    await whileFull(it, "/", async () => {
+      full.send();
+      await quiet.roundTrip(QUIET_EVENT_MS);
+      await until("the rejected broadcast is reported", () => full.failures("memory_full"));
+      await quiet.roundTrip(QUIET_EVENT_MS);
+      const newcomer = it.client("latecomer");
+      await until("a new client is admitted", () => newcomer.connected);
+      assert.deepEqual(full.arrived, []);
+    });
+    await Promise.all([full.verify("memory_full"), quiet.verify()]);
+  },
 };

@@ -100,10 +100,11 @@ export class Cluster {
    * Starts a process that ends with the cluster.
    * @param {string[]} command
    * @param {Record<string, string>} variables
+   * @param {"pipe"} [stdio] Gives the caller the process's input and output, which then stays out of the log.
    */
-  spawn([program, ...args], variables = {}) {
+  spawn([program, ...args], variables = {}, stdio = undefined) {
     const log = openSync(join(this.dir, "log"), "a");
-    const child = spawn(program, args, { env: { ...process.env, ...this.env, ...variables }, stdio: ["ignore", log, log] });
+    const child = spawn(program, args, { env: { ...process.env, ...this.env, ...variables }, stdio: stdio ?? ["ignore", log, log] });
     closeSync(log);
     this.#children.push(child);
     return Object.assign(child, { exited: once(child, "exit") });
@@ -125,6 +126,8 @@ export class Cluster {
 class Node {
   /** Its latest process. @type {ReturnType<Cluster["spawn"]> | undefined} */
   process;
+  /** Further flags of this node alone. @type {string[]} */
+  flags = [];
   #cluster;
 
   /**
@@ -142,6 +145,8 @@ class Node {
     this.url = `http://${this.client}`;
     this.api = `${HOST}:${api}`;
     this.peer = `${HOST}:${peer}`;
+    /** Its address in the list of members. A test can put a proxy there. */
+    this.listed = this.peer;
     this.dataDir = join(cluster.dir, `data-${id}`);
   }
 
@@ -152,15 +157,15 @@ class Node {
   get identity() {
     const members = this.#cluster.nodes.filter((node) => !node.isGateway);
     const role = this.isGateway
-      ? ["--role", "gateway", "--seeds", members.map(({ peer }) => peer).join()]
-      : ["--node-id", `${this.id}`, "--data-dir", this.dataDir, "--initial-cluster", members.map(({ id, peer }) => `${id}=${peer}`).join()];
+      ? ["--role", "gateway", "--seeds", members.map(({ listed }) => listed).join()]
+      : ["--node-id", `${this.id}`, "--data-dir", this.dataDir, "--initial-cluster", members.map(({ id, listed }) => `${id}=${listed}`).join()];
     return [...role, "--peer-addr", this.peer];
   }
 
   /** Resolves when the node is ready. */
   async start() {
     const cluster = this.#cluster;
-    const child = cluster.spawn([...cluster.command, ...this.identity, "--client-addr", this.client, "--api-addr", this.api]);
+    const child = cluster.spawn([...cluster.command, ...this.identity, ...this.flags, "--client-addr", this.client, "--api-addr", this.api]);
     this.process = child;
     const isReady = () => new Promise((resolve) => {
       const { ca } = cluster;

@@ -44,10 +44,13 @@ async fn work(socket: Socket, id: String) -> Result<Reply<String>, Refusal> {
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     query("start").await?;
-    let namespace = Namespace::new()
-        .connect_layer(from_fn(admit))
-        .on_connect(|_: Socket| async { query("connect").await.map(drop) })
-        .on("work", work);
-    let server = Server::builder(roomcast::serve_config()?).namespace("/", namespace);
+    let mut server = Server::builder(roomcast::serve_config()?);
+    for name in ["/", "/quiet"] {
+        let namespace = Namespace::new()
+            .connect_layer(from_fn(admit))
+            .on_connect(|_: Socket| async { query("connect").await.map(drop) })
+            .on("work", work);
+        server = server.namespace(name, namespace);
+    }
     Ok(server.run().await?)
 }

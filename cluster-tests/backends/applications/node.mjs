@@ -9,7 +9,7 @@ import { Server, useRoomcast } from "../packages.mjs";
 process.on("unhandledRejection", console.error);
 
 const http = createServer(), io = new Server(http, { connectionStateRecovery: {} });
-const roomcast = useRoomcast(io, { nodes: [process.env.NODE_API] });
+const roomcast = useRoomcast(io, { nodes: [process.env.NODE_API], onError: ({ code }) => query(`onError ${code}`) });
 await query("start");
 
 io.engine.use((request, response, next) => {
@@ -18,16 +18,18 @@ io.engine.use((request, response, next) => {
     next();
   }, next);
 });
-io.use((socket, next) => next(socket.request.isWelcome ? undefined : new Error("not welcome")));
-io.on("connection", async (socket) => {
-  socket.on("work", async (id, acknowledge) => {
-    await query(`work ${id}`);
-    await query(`finish ${id}`);
-    socket.broadcast.emit("done", id);
-    acknowledge?.(id);
+for (const namespace of [io.of("/"), io.of("/quiet")]) {
+  namespace.use((socket, next) => next(socket.request.isWelcome ? undefined : new Error("not welcome")));
+  namespace.on("connection", async (socket) => {
+    socket.on("work", async (id, acknowledge) => {
+      await query(`work ${id}`);
+      await query(`finish ${id}`);
+      socket.broadcast.emit("done", id);
+      acknowledge?.(id);
+    });
+    await query("connect");
   });
-  await query("connect");
-});
+}
 
 process.on("SIGTERM", () => io.close().then(() => process.exit()));
 http.listen(Number(process.env.PORT), "127.0.0.1");

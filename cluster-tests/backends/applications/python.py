@@ -33,11 +33,17 @@ class Application(Backend):
         return event_id
 
 
+class Quiet(Application):
+    namespace = "/quiet"
+
+
 async def main():
     await query("start")
-    application = Application()
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, application.stop)
-    await asyncio.gather(application.run(os.environ["NODE_API"]), query(f"ready {os.environ['PORT']}"))
+    # Each backend has its own stream, and the scenarios for a failed node follow a single one.
+    backends = [Application(), Quiet()] if "WITH_QUIET" in os.environ else [Application()]
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, lambda: [each.stop() for each in backends])
+    running = [each.run(os.environ["NODE_API"]) for each in backends]
+    await asyncio.gather(*running, query(f"ready {os.environ['PORT']}"))
 
 
 asyncio.run(main())

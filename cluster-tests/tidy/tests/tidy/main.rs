@@ -272,7 +272,7 @@ fn is_crate_root(path: &str) -> bool {
             | ["src", "lib.rs" | "main.rs"]
             | ["src", "bin", _]
             | ["src", "bin", _, "main.rs"]
-            | ["backends", "applications", _]
+            | ["backends" | "publishers", "applications", _]
             | ["tests" | "examples" | "benches", _]
             | ["tests" | "examples" | "benches", _, "main.rs"]
             | ["fuzz_targets", _]
