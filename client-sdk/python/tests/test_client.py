@@ -400,9 +400,10 @@ async def test_rejections_have_their_codes(cluster: Cluster, namespace: str) -> 
             await client.call("nothing")
         with pytest.raises(ValueError, match="at most 10"):
             await client.publish("room", "n", [b""] * 11)
-        for size in (1_010_000, 1_200_000):
+        for size in (1_010_000, 1_200_000, 20_000_000):
             with pytest.raises(PublishError, match="too_large"):
                 await client.publish("room", "n", "x" * size)
+            assert client.connected
         await client.join("room")
         await cluster.end_sessions(namespace)
         with pytest.raises(Disconnected, match="server_disconnect"):

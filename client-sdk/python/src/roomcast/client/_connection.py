@@ -15,7 +15,6 @@ from ._socket import Frame, Socket, Transport
 class _Request(NamedTuple):
     result: asyncio.Future[Any]
     on_ack: Callable[[Any], Any]
-    size: int
 
 
 def checked(ack: Any) -> Any:
@@ -54,12 +53,9 @@ class Connection:
             return
         self.ended.set()
         self.error = error
-        waiting = [each for each in self._requests.values() if not each.result.done()]
-        if waiting and self._socket.has_sent_too_much:
-            waiting.sort(key=lambda each: each.size)
-            waiting.pop().result.set_exception(RoomcastError("too_large", "the event exceeds max_payload"))
-        for each in waiting:
-            each.result.set_exception(RoomcastError("unknown_outcome", "the connection was lost"))
+        for each in self._requests.values():
+            if not each.result.done():
+                each.result.set_exception(RoomcastError("unknown_outcome", "the connection was lost"))
 
     async def flush(self, *, end_session: bool) -> None:
         if end_session:
@@ -71,7 +67,7 @@ class Connection:
         await self._socket.close()
 
     async def emit(self, *data: object) -> None:
-        self._socket.send(self._encode(Kind.EVENT, list(data)))
+        self._socket.send(self._event(data))
 
     async def acknowledge(self, ack_id: int, result: object) -> None:
         args = list(result) if isinstance(result, tuple) else [] if result is None else [result]
@@ -82,15 +78,19 @@ class Connection:
         if self.ended.is_set():
             raise RoomcastError("unavailable", "the connection was lost")
         ack_id = next(self._ids)
-        frames = self._encode(Kind.EVENT, list(data), ack_id)
+        frames = self._event(data, ack_id)
         result = asyncio.get_running_loop().create_future()
-        size = sum(len(frame.encode() if isinstance(frame, str) else frame) for frame in frames)
-        self._requests[ack_id] = _Request(result, on_ack, size)
+        self._requests[ack_id] = _Request(result, on_ack)
         try:
             self._socket.send(frames)
             return await result
         finally:
             del self._requests[ack_id]
+
+    def _event(self, data: tuple[object, ...], ack_id: int | None = None) -> list[Frame]:
+        frames = self._encode(Kind.EVENT, list(data), ack_id)
+        self._socket.check_size(frames)
+        return frames
 
     def _encode(self, kind: Kind, data: object, ack_id: int | None = None) -> list[Frame]:
         return _packets.encode(kind, self._transport.namespace, data, ack_id)

@@ -125,7 +125,7 @@ class Session:
         position = self._inbox.received
         resume = {"pid": position.pid, "offset": position.resume} if position.pid else {}
         auth = self._auth | {name: value for name, value in resume.items() if value}
-        # The transport hides the node's `max_payload`, so the rooms may be why the first connect has failed.
+        # The rooms may be why the first connect has failed, because they can exceed a limit of the node.
         named = [] if self._has_sent_connect else await self._rooms.for_connect(auth)
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             await connection.open(url, auth | {"roomcast:join": named} if named else auth)

@@ -6,6 +6,7 @@ python-engineio's client is not used, because the servers of a process change it
 import asyncio
 import contextlib
 import json
+import math
 import ssl
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
@@ -42,12 +43,7 @@ class Socket:
         self._websocket: aiohttp.ClientWebSocketResponse | None = None
         self._unsent: asyncio.Queue[Frame] = asyncio.Queue()
         self._tasks: list[asyncio.Task[None]] = []
-
-    @property
-    def has_sent_too_much(self) -> bool:
-        """Whether the node has closed the connection because a message exceeded its `max_payload`."""
-        code = self._websocket.close_code if self._websocket else None
-        return code == aiohttp.WSCloseCode.MESSAGE_TOO_BIG
+        self._max_payload = math.inf
 
     async def open(self, url: str, transport: Transport) -> None:
         http = await self._resources.enter_async_context(aiohttp.ClientSession())
@@ -63,12 +59,22 @@ class Socket:
             if retry_after := _retry.seconds(headers.get("Retry-After"), per_second=1):
                 raise RoomcastError("unavailable", str(error), retry_after=retry_after) from error
             raise ConnectionError(str(error)) from error
-        silence_max_s = _silence_max_s((await websocket.receive()).data)
+        silence_max_s, self._max_payload = _limits((await websocket.receive()).data)
         self._tasks = [
             asyncio.create_task(self._read(websocket, silence_max_s)),
             asyncio.create_task(self._write(websocket)),
         ]
         self._tasks[0].add_done_callback(lambda _: self._on_end())
+
+    def check_size(self, frames: Iterable[Frame]) -> None:
+        """A larger message would break the connection, and with it the other requests."""
+        size = max(
+            len(_MESSAGE) + len(frame.encode()) if isinstance(frame, str) else len(frame) for frame in frames
+        )
+        if size > self._max_payload:
+            raise RoomcastError(
+                "too_large", f"the event has {size} bytes; the node's max_payload is {self._max_payload}"
+            )
 
     def send(self, frames: Iterable[Frame]) -> None:
         """Queues the frames of one packet, so that no other packet comes between them."""
@@ -116,10 +122,13 @@ def _websocket_url(url: str, path: str) -> str:
     return urlunsplit((scheme, address.netloc, f"/{path.strip('/')}/", query, ""))
 
 
-def _silence_max_s(handshake: object) -> float:
-    """The server's first message says how often it pings."""
+def _limits(handshake: object) -> tuple[float, float]:
+    """Returns the longest silence in seconds and the largest message, from the server's first message."""
     if isinstance(handshake, str) and handshake.startswith(_OPEN):
         with contextlib.suppress(ValueError, LookupError, TypeError):
             settings = json.loads(handshake[1:])
-            return float(settings["pingInterval"] + settings["pingTimeout"]) / 1000
+            silence_max_ms = settings["pingInterval"] + settings["pingTimeout"]
+            return silence_max_ms / 1000, int(
+                settings["maxPayload"]
+            ) if "maxPayload" in settings else math.inf
     raise ConnectionError(f"the server has sent no Engine.IO handshake, but {handshake!r:.100}")
