@@ -50,6 +50,18 @@ class Scene:
     def start(self, command: str, **env: str) -> subprocess.Popen[bytes]:
         return self.world.spawn([sys.executable, "-B", "-m", *command.split()], env=self._env | env)
 
+    async def serve(self, host: str, last_event: str = "") -> tuple[subprocess.Popen[bytes], Peer]:
+        """Starts a server and its client, and then slows the way to the cluster."""
+        command, transport = SERVERS[host]
+        port = self.world.enter_context(claim_ports()).getsockname()[1] + 1
+        mode = "gevent" if "gevent" in host else "threading"
+        process = self.start(command.replace("PORT", str(port)), MODE=mode, LAST_EVENT=last_event)
+        await until(lambda: is_listening(port))
+        peer = await self.world.peer(f"http://127.0.0.1:{port}", transport=transport)
+        peer.io.reconnection = False
+        self.proxy.delay_s = DELAY_S
+        return process, peer
+
     async def expect(self, process: subprocess.Popen[bytes]) -> None:
         await received([self.observer], *EXPECTED[-1])
         await until(lambda: process.poll() is not None)
@@ -70,16 +82,9 @@ def is_listening(port: int) -> bool:
 
 @pytest.mark.parametrize("host", SERVERS)
 async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str) -> None:
-    command, transport = SERVERS[host]
-    port = scene.world.enter_context(claim_ports()).getsockname()[1] + 1
-    mode = "gevent" if "gevent" in host else "threading"
     # That event waits for the whole queue, so most cases have none.
     last_event = "stopped" if host == "uvicorn workers" else ""
-    process = scene.start(command.replace("PORT", str(port)), MODE=mode, LAST_EVENT=last_event)
-    await until(lambda: is_listening(port))
-    peer = await scene.world.peer(f"http://127.0.0.1:{port}", transport=transport)
-    peer.io.reconnection = False
-    scene.proxy.delay_s = DELAY_S
+    process, peer = await scene.serve(host, last_event)
     # Only a process that will flush may leave its messages in the queue.
     has_own_handlers, has_queued = await peer.call("count")
     assert has_own_handlers
@@ -88,13 +93,20 @@ async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str
     # Some hosts wait for their WebSockets.
     if not host.startswith("gunicorn"):
         await received([scene.observer], *EXPECTED[-1])
-    if transport == "websocket":
+    if SERVERS[host][1] == "websocket":
         await peer.end()
     await received([scene.observer], *EXPECTED[-1])
     await until(lambda: process.poll() is not None)
     assert [event for event in scene.observer.events if event[0] == "n"] == EXPECTED
     if last_event:
         await received([scene.observer], last_event)
+
+
+@pytest.mark.parametrize("kind", ["sync", "gthread", "gevent", "asgi"])
+async def test_a_kill_at_the_end_of_a_graceful_stop_loses_nothing(scene: Scene, kind: str) -> None:
+    _, peer = await scene.serve(f"gunicorn {kind}")
+    await peer.io.emit("stop and crash", namespace="/control")
+    await received([scene.observer], *EXPECTED[-1])
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent", "solo"])

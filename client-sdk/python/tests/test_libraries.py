@@ -1,5 +1,6 @@
 """The package does not depend on process-wide settings, or silently on the internals of other libraries."""
 
+import signal
 import ssl
 import subprocess
 import tomllib
@@ -10,12 +11,14 @@ import engineio.packet
 import flask_socketio
 import pytest
 import socketio
+import uvicorn
 
 from cluster import DEADLINE_S, ROOT, Cluster, running
 from listener import Listener
 from manager_world import Options, World, received, serve
 from roomcast import AsyncPublisher, Tls
 from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _library
+from roomcast.manager._exit import OpenRequests
 
 UNUSED = "127.0.0.1:1"
 
@@ -102,3 +105,15 @@ async def test_the_manager_accepts_a_ca_without_key_usage(
     await node.ready()
     worker = AsyncRoomcastManager(node.apis, write_only=True, token=node.api_token, tls=Tls(tmp_path / "ca"))
     await worker.emit("n", None)
+
+
+async def test_nothing_is_queued_after_uvicorn_has_begun_to_stop() -> None:
+    server, requests = uvicorn.Server(uvicorn.Config("unused:app", log_config=None)), OpenRequests()
+    previous = signal.signal(signal.SIGTERM, server.handle_exit)
+    try:
+        requests.begin()
+        may_queue = [requests.will_flush]
+        signal.raise_signal(signal.SIGTERM)
+        assert [*may_queue, requests.will_flush] == [True, False]
+    finally:
+        signal.signal(signal.SIGTERM, previous)

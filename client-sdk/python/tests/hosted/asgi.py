@@ -1,6 +1,7 @@
 """An ASGI application. With `LAST_EVENT`, it also emits while it shuts down."""
 
 import os
+import signal
 
 import socketio
 from common import NUMBERS, OPTIONS, PAUSE_S, handlers
@@ -26,5 +27,14 @@ async def stop() -> None:
         await server.emit(event, namespace="/control")
 
 
+async def stop_and_crash(_: str) -> None:
+    """The kill stands for the end of the host's graceful timeout."""
+    os.kill(os.getpid(), signal.SIGTERM)
+    await server.sleep(PAUSE_S)
+    await count("")
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+server.on("stop and crash", stop_and_crash, namespace="/control")
 server.on("count", count, namespace="/control")
 app = socketio.ASGIApp(server, on_startup=lambda: at_startup.extend(handlers()), on_shutdown=stop)

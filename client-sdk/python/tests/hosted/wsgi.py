@@ -1,6 +1,7 @@
 """A Flask application. `MODE` is its `async_mode`."""
 
 import os
+import signal
 
 from common import NUMBERS, OPTIONS, PAUSE_S, handlers
 from flask import Flask
@@ -24,4 +25,13 @@ def count() -> tuple[bool, bool]:
     return not any(is_own), manager._outbox.is_unflushed
 
 
+def stop_and_crash() -> None:
+    """The kill stands for the end of the host's graceful timeout."""
+    os.kill(os.getpid(), signal.SIGTERM)
+    server.sleep(PAUSE_S)
+    count()
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+server.on_event("stop and crash", stop_and_crash, namespace="/control")
 server.on_event("count", count, namespace="/control")

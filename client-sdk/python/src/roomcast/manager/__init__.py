@@ -5,7 +5,7 @@
 - `_outbox`: publishes the messages of one process, in order.
 - `_follower`: reads the messages of the other processes.
 - `_chunks`: the format of the channel's events.
-- `_library`: the private APIs of python-socketio and Flask-SocketIO, in all supported versions.
+- `_library`: the private APIs of python-socketio, Flask-SocketIO and the hosts.
 - `_exit`: decides whether a process may queue messages, and stores them before it exits.
 - `_connection`: a connection to the API port that fails over between nodes.
 """

@@ -3,6 +3,7 @@
 A host that stops gracefully lets its open requests finish. Most hosts then run exit handlers, but Uvicorn
 does not. A process therefore queues messages only while it has an open request of Socket.IO, and its last
 such request ends only after the queue is stored. The exit handlers serve hosts that abandon WebSockets.
+A host can also kill a process whose clients stay, so nothing is queued once it is known to be stopping.
 """
 
 import atexit
@@ -10,7 +11,9 @@ import functools
 import multiprocessing.util
 import os
 import signal
+from collections.abc import Callable
 
+from . import _library
 from ._outbox import unflushed
 
 _has_begun = False
@@ -22,9 +25,11 @@ class OpenRequests:
     def __init__(self) -> None:
         # Adding to a set and removing from it are atomic, so threads need no lock.
         self._open: set[object] = set()
+        self._is_stopping: Callable[[], bool] | None = None
 
     def begin(self) -> object:
         _register_finalizer(os.getpid())
+        self._is_stopping = self._is_stopping or _library.stop_check()
         self._open.add(request := object())
         return request
 
@@ -36,7 +41,9 @@ class OpenRequests:
     @property
     def will_flush(self) -> bool:
         """Without a handler, SIGTERM ends the process at once. Python does not know handlers in C."""
-        return bool(self._open) and not _has_begun and callable(signal.getsignal(signal.SIGTERM))
+        if not self._open or _has_begun or (self._is_stopping and self._is_stopping()):
+            return False
+        return callable(signal.getsignal(signal.SIGTERM))
 
 
 @atexit.register

@@ -1,4 +1,4 @@
-"""Everything that the managers use of python-socketio and Flask-SocketIO beyond their documented APIs.
+"""Everything that the managers use of other libraries beyond their documented APIs.
 
 The members are checked when a manager or its server is created. The differences between versions end here.
 """
@@ -8,6 +8,7 @@ import contextlib
 import functools
 import inspect
 import json
+import signal
 from collections.abc import Callable, Iterator
 from importlib import metadata
 from typing import Any
@@ -194,6 +195,29 @@ def flask_channel(*, is_required: bool) -> str | None:
         )
     channel: str | None = options.get("channel", variables.get("channel"))
     return None if channel == FLASK_DEFAULT_CHANNEL else channel
+
+
+def stop_check() -> Callable[[], bool]:
+    """Returns a function that says whether the host of the current request has begun to stop.
+
+    Only Gunicorn and Uvicorn show that, and neither has a hook for it. Their server objects own the handler
+    of SIGTERM, except for Gunicorn's worker for ASGI, which is among the callers.
+    """
+    hosts = [getattr(signal.getsignal(signal.SIGTERM), "__self__", None)]
+    for frame in _callers():
+        if frame.f_globals.get("__name__", "").startswith("gunicorn.workers."):
+            hosts.append(frame.f_locals.get("self"))
+    # Without its flag, a host counts as stopping, so nothing is queued.
+    workers = [host for host in hosts if _is_instance(host, "gunicorn.workers.base", "Worker")]
+    servers = [host for host in hosts if _is_instance(host, "uvicorn.server", "Server")]
+    return lambda: (
+        not all(getattr(worker, "alive", False) for worker in workers)
+        or any(getattr(server, "should_exit", True) for server in servers)
+    )
+
+
+def _is_instance(value: object, module: str, name: str) -> bool:
+    return any((kind.__module__, kind.__name__) == (module, name) for kind in type(value).__mro__)
 
 
 def _callers() -> Iterator[Any]:
