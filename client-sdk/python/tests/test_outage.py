@@ -1,18 +1,28 @@
 """Only the first calls of an outage wait. The tests count attempts, each of which reads the token."""
 
 import asyncio
+import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
+import socketio
 
 from cluster import DEADLINE_S, Cluster, claim_ports, running, until
 from manager_world import Options, World, received, send, serve
 from proxy import Proxy
 from roomcast import AsyncPublisher, Publisher, PublishError, RoomcastError, _outage
-from roomcast.manager import AsyncRoomcastManager, _base, _outbox
+from roomcast.manager import AsyncRoomcastManager, _base, _library, _outbox
+
+WORKER = """
+import contextlib, sys, roomcast.manager
+roomcast._outage.TIMEOUT_S = 600
+with contextlib.suppress(roomcast.RoomcastError):
+    roomcast.manager.RoomcastManager(sys.argv[1], write_only=True).emit("n", None)
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -101,6 +111,29 @@ async def test_a_workers_emits_fail_at_once_and_arrive_after_the_outage(world: W
     await worker.emit("n", 200, "/control")
     await received([peer], "n", 200)
     assert peer.events == [("local",), *(("n", number) for number in range(201))]
+
+
+def test_a_worker_that_knows_of_its_failures_exits_at_once() -> None:
+    with claim_ports() as claim:
+        command = [sys.executable, "-c", WORKER, f"127.0.0.1:{claim.getsockname()[1] + 1}"]
+        log = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S, check=True).stderr
+    assert "messages that may be lost" in log
+
+
+async def test_a_cancelled_last_request_reports_its_queue(
+    cluster: Cluster, options: Options, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr(_library, "stop_check", lambda: lambda: True)
+    async with Proxy(cluster.api_ports) as proxy:
+        options["nodes"] = proxy.address
+        socketio.AsyncServer(manager := AsyncRoomcastManager(**options), async_mode="asgi")
+        with proxy.offline():
+            request = asyncio.create_task(manager._tracked(manager.emit)("n", None))
+            await until(lambda: manager._outbox.is_unflushed)
+            request.cancel()
+            await asyncio.wait([request])
+        assert "messages that may be lost" in caplog.text
+        await manager.flush()
 
 
 async def test_a_slow_queue_is_reported(

@@ -74,14 +74,23 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
             try:
                 return await handle_request(*args, **options)
             finally:
-                # ASGI has already sent the response, so its wait delays no client.
-                is_patient = self.server.async_mode == "asgi" and not self._outbox.is_down
-                if requests.end(request) and (stored := self._outbox.flush(is_patient=is_patient)):
-                    # The outbox logs a failure.
-                    with contextlib.suppress(RoomcastError):
-                        await asyncio.wrap_future(stored)
+                if requests.end(request):
+                    await self._flush_after_last_request()
 
         return handle
+
+    async def _flush_after_last_request(self) -> None:
+        outbox, task = self._outbox, asyncio.current_task()
+        # ASGI has already sent the response, so its wait delays no client.
+        stored = outbox.flush(is_patient=self.server.async_mode == "asgi" and not outbox.is_down)
+        try:
+            if stored and not (task and task.cancelling()):
+                with contextlib.suppress(RoomcastError):
+                    await asyncio.wrap_future(stored)
+        finally:
+            # Uvicorn runs no exit handler that could report this.
+            if stored and self._requests.is_stopping and (not stored.done() or stored.exception()):
+                outbox.log_loss("the host has stopped before a node stored them")
 
     async def _publish(self, data: Message) -> None:
         with self._reporting(data):

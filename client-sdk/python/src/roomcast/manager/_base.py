@@ -134,9 +134,10 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         is_congested = outbox.is_congested
         outbox.put(self._encode(message))
         # This check follows the put, because the last request can end at any time.
-        if not self._requests.will_flush:
+        if not self._requests.will_flush or (is_congested and not outbox.is_stalled):
             return outbox.flush()
-        return outbox.flush() if is_congested and not outbox.is_stalled else None
+        outbox.promise()
+        return None
 
     def _admission_waits(self) -> Iterator[float]:
         """The times for which a new client waits for its server to start reading. It may hold a thread."""

@@ -39,11 +39,13 @@ class OpenRequests:
         return not self._open
 
     @property
+    def is_stopping(self) -> bool:
+        return _has_begun or bool(self._is_stopping and self._is_stopping())
+
+    @property
     def will_flush(self) -> bool:
         """Without a handler, SIGTERM ends the process at once. Python does not know handlers in C."""
-        if not self._open or _has_begun or (self._is_stopping and self._is_stopping()):
-            return False
-        return callable(signal.getsignal(signal.SIGTERM))
+        return bool(self._open) and not self.is_stopping and callable(signal.getsignal(signal.SIGTERM))
 
 
 @atexit.register

@@ -47,6 +47,7 @@ class Outbox:
         self._in_flight: Chunk | None = None
         # A stream position, and the time at which it had been queued.
         self._timed = 0, 0.0
+        self._promised_end = 0
         # Guards all the fields after it.
         self._changed = threading.Condition()
         self._backlog = bytearray()
@@ -105,13 +106,21 @@ class Outbox:
         self._wake()
         return stored
 
+    def promise(self) -> None:
+        """Notes that a caller will not learn whether the messages so far are stored."""
+        self._promised_end = self._last_message_end
+
     def flush_at_exit(self) -> None:
+        """Only promised messages delay an exit in an outage. The host may need a new worker."""
         try:
-            if stored := self.flush(is_patient=True):
+            if stored := self.flush(is_patient=self._position < self._promised_end):
                 stored.result()
         except RoomcastError as error:
-            text = "roomcast: the process exits with %d bytes of messages that may be lost: %s"
-            self._logger.error(text, len(self._backlog), error)
+            self.log_loss(error)
+
+    def log_loss(self, cause: object) -> None:
+        text = "roomcast: the process exits with %d bytes of messages that may be lost: %s"
+        self._logger.error(text, len(self._backlog), cause)
 
     def _watch(self, *, is_patient: bool) -> Future[str]:
         stored: Future[str] = Future()
