@@ -40,7 +40,8 @@ export class WaitReporter {
     for (const wait of long) this.reported.add(wait);
     const seconds = String(Math.floor((now - named.since) / 1000));
     const others = long.length > 1 ? `; ${String(long.length)} namespaces are waiting in total` : "";
-    const text = `roomcast: operations in the namespace ${JSON.stringify(named.namespace)} have waited for ${seconds} seconds`;
+    const subject = named.namespace ? `operations in the namespace ${JSON.stringify(named.namespace)}` : "the process's own operations";
+    const text = `roomcast: ${subject} have waited for ${seconds} seconds`;
     process.emitWarning(`${text} (${named.reason ?? "no node has responded"})${others}`, { type: "RoomcastWarning", code: "ROOMCAST_WAITING" });
   }
 }

@@ -39,6 +39,17 @@ for (const adopt of [false, true]) {
     await restartWhileSending(t, { stepMs: 10, middleware, options: { adopt }, clientOptions: { reconnectionDelay: 1000 } });
   });
 
+  test(`an asynchronous disconnect listener finishes before the server has closed, adopt: ${adopt}`, async (t) => {
+    let hasFinished = false;
+    const server = await application(t, (io) => io.on("connection", (socket) => socket.on("disconnect", async () => {
+      await sleep(1500);
+      hasFinished = true;
+    })), { adopt }, { connectionStateRecovery: {} });
+    await client(t);
+    await server.close();
+    assert.ok(hasFinished);
+  });
+
   test(`an asynchronous listener finishes before its socket ends, adopt: ${adopt}`, async (t) => {
     let hasStarted = false;
     const start = () => application(t, (io) => io.on("connection", (socket) => socket.on("save", async () => {

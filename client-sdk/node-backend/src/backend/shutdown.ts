@@ -32,8 +32,9 @@ export async function shutDown(application: Application, closeServer: () => void
   application.hasStopped = true;
   const deadline = Date.now() + HANDLERS_MS;
   const haveFinished = () => !application.listeners.isRunningSince(startedAt) && !application.declaredWork.isRunning;
+  const graceEnd = Date.now() + gracePeriodMs;
   await until(gracePeriodMs, () => haveFinished() && (Date.now() > deadline || connections.all().every((it) => !isBusy(it) || it.isEnding)));
-  if (!haveFinished()) uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
+  const isCutOff = !haveFinished();
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
@@ -47,6 +48,9 @@ export async function shutDown(application: Application, closeServer: () => void
   await (application.isPausing ? uplink.leave() : uplink.close());
   for (const connection of [...admissions.entering.values()]) connection.closed("transport close");
   admissions.orphans.clear();
+  // The `disconnect` listeners above have only just started. They finish after the uplink, so that none of their events leaves.
+  await until(graceEnd - Date.now(), haveFinished);
+  if (isCutOff || !haveFinished()) uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
 }
 
 /** Asks each client to reconnect, and handles its events until it has left. */
