@@ -12,6 +12,7 @@
  * @typedef {{text: string, id: number}} Unsent
  * @typedef {object} Options
  * @property {Record<string, unknown> | ((send: (auth: object) => void) => void)} [auth]
+ * @property {boolean} [autoConnect]
  * @property {boolean} [reconnection]
  * @property {number} [reconnectionDelay]
  * @property {number} [reconnectionDelayMax]
@@ -111,6 +112,8 @@ class Engine extends Emitter {
 class Manager {
   /** @type {Engine | undefined} */
   engine;
+  /** The web package checks the limits of the official decoder. This client has no limits. */
+  decoder = { add() {}, on() {} };
   #delay;
   #delayMax;
   #spread = 0.5;
@@ -183,7 +186,7 @@ class Socket extends Emitter {
     this.#auth = options.auth ?? {};
     this.#reconnects = options.reconnection ?? true;
     this.io = new Manager(options);
-    this.connect();
+    if (options.autoConnect ?? true) this.connect();
   }
 
   connect() {
