@@ -35,6 +35,7 @@ export async function shutDown(application: Application, closeServer: () => void
   const graceEnd = Date.now() + gracePeriodMs;
   await until(gracePeriodMs, () => haveFinished() && (Date.now() > deadline || connections.all().every((it) => !isBusy(it) || it.isEnding)));
   const isCutOff = !haveFinished();
+  if (isCutOff) await reportUnfinished(application, gracePeriodMs);
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
@@ -50,7 +51,13 @@ export async function shutDown(application: Application, closeServer: () => void
   admissions.orphans.clear();
   // The `disconnect` listeners above have only just started. They finish after the uplink, so that none of their events leaves.
   await until(graceEnd - Date.now(), haveFinished);
-  if (isCutOff || !haveFinished()) uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
+  if (!isCutOff && !haveFinished()) await reportUnfinished(application, gracePeriodMs);
+}
+
+async function reportUnfinished({ uplink }: Application, gracePeriodMs: number): Promise<void> {
+  uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
+  // The report is asynchronous, and the application may exit as soon as `io.close()` resolves.
+  await setImmediate();
 }
 
 /** Asks each client to reconnect, and handles its events until it has left. */
