@@ -4,6 +4,7 @@ import asyncio
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -26,12 +27,17 @@ with contextlib.suppress(roomcast.RoomcastError):
 
 
 @pytest.fixture(autouse=True)
-def without_other_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+def without_other_limits(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A test times out if a call waits for one of these limits."""
     _outage.breaker.cache_clear()
     monkeypatch.setattr(_outage, "TIMEOUT_S", 10 * DEADLINE_S)
     monkeypatch.setattr(_outage, "OUTAGE_MEMORY_S", 10 * DEADLINE_S)
     monkeypatch.setattr(_base, "CONNECT_WAIT_MAX_S", 10 * DEADLINE_S)
+    # The exit of the test run must not wait that long for a queue whose node has gone.
+    monkeypatch.setattr(_outbox, "_RUNNING", running_outboxes := set[_outbox.Outbox]())
+    yield
+    for outbox in running_outboxes.copy():
+        outbox._connection.stopped = True
 
 
 async def publish(kind: Any, nodes: list[str], **options: Any) -> None:
