@@ -7,6 +7,7 @@ import pickle
 import ssl
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -127,6 +128,26 @@ async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
     finally:
         await server.stop(None)
     assert output.split() == [b"e.1.0"] * 2
+
+
+async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeypatch: Any) -> None:
+    async def reject(_: object, context: Any) -> None:
+        await asyncio.sleep(0.02)
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "busy", (("roomcast-code", "overloaded"),))
+
+    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(reject)}
+    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
+    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
+    await server.start()
+    ends_at = time.monotonic() + 2
+    monkeypatch.setattr("roomcast._retry.pause", lambda *_: max(ends_at - time.monotonic() - 0.005, 1e-2))
+    try:
+        async with AsyncPublisher(node, timeout=2) as publisher:
+            with pytest.raises(PublishError) as raised:
+                await publisher.publish("a", "n")
+    finally:
+        await server.stop(None)
+    assert raised.value.code == "overloaded"
 
 
 async def test_text_is_sent_as_utf_8(cluster: Cluster, namespace: str, publisher: AsyncPublisher) -> None:

@@ -142,6 +142,17 @@ concurrently("a server client", () => {
     }
   });
 
+  it("keeps a rejection certain if the last retry starts just before the timeout", async () => {
+    const rejecting = (_url, { signal }) => new Promise((resolve, reject) => {
+      signal.addEventListener("abort", () => reject(signal.reason));
+      setTimeout(() => resolve(Response.json({ ok: false, error: { code: "overloaded", message: "busy" } }, { status: 503 })), 60);
+    });
+    // The first retry follows at once, because there is a second address.
+    const server = open({ url: ["http://127.0.0.1:1", "http://127.0.0.1:2"], fetch: rejecting, timeout: 100 });
+    await failsWith(server.revoke({ identity: "nobody" }), "overloaded");
+    await failsWith(server.publish("a", "n"), "overloaded");
+  });
+
   it("stops waiting for nodes that all refuse connections, unless a publish is to wait", async () => {
     const closed = await startProxy([]);
     closed.close();

@@ -24,6 +24,9 @@ _CODES = {
     grpc.StatusCode.PERMISSION_DENIED: "forbidden",
     grpc.StatusCode.UNIMPLEMENTED: "not_found",
 }
+# An attempt gets this long even at the deadline. Ending it at once would turn a certain rejection into an
+# unknown outcome.
+_ATTEMPT_MIN_S = 0.25
 _Channel = TypeVar("_Channel")
 
 
@@ -48,6 +51,7 @@ class _Attempts:
         self._failures = _outage.Failures(len(endpoints.nodes), timeout)
         self._breaker = _outage.Breaker() if timeout else _outage.breaker((*endpoints.nodes, endpoints.tls))
         self._attempt_timeout = attempt_timeout
+        self._attempt_min = min(_ATTEMPT_MIN_S, timeout or _ATTEMPT_MIN_S)
         self._delays = _retry.delays()
         self._started_at = time.monotonic()
         self.may_be_applied = False
@@ -57,7 +61,8 @@ class _Attempts:
             raise _retry.publish_error(error, self._key, may_be_applied=False) from None
 
     def timeout(self) -> float:
-        return min(self._attempt_timeout, self._failures.deadline - time.monotonic())
+        left = max(self._failures.deadline - time.monotonic(), self._attempt_min)
+        return min(self._attempt_timeout, left)
 
     def succeeded(self, published: Published) -> Published:
         self._breaker.responded()

@@ -9,6 +9,8 @@ import type { ServerOptions } from "./types.js";
 
 /** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
 export const ATTEMPT_MS = 8000;
+/** An attempt gets this long even at the deadline. Aborting it at once would turn a certain rejection into an unknown outcome. */
+export const ATTEMPT_MS_MIN = 250;
 /** The errors of Node.js and Bun for a request that was never sent. */
 const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
 
@@ -136,7 +138,8 @@ export class Http {
     let mayBeApplied = false;
     for (let failures = 1; ; failures++) {
       try {
-        return await this.attemptJson<Reply>(request, Math.min(ATTEMPT_MS, deadline - performance.now()));
+        const left = Math.max(deadline - performance.now(), Math.min(ATTEMPT_MS_MIN, this.timeout));
+        return await this.attemptJson<Reply>(request, Math.min(ATTEMPT_MS, left));
       } catch (error) {
         const failure = error as Failure;
         const pause = this.pause(failures, failure);
