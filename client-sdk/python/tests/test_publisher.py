@@ -1,6 +1,7 @@
 """The publisher's retries, credentials and errors."""
 
 import asyncio
+import contextlib
 import math
 import os
 import pickle
@@ -8,6 +9,7 @@ import ssl
 import subprocess
 import sys
 import time
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -114,19 +116,26 @@ def test_a_publish_blocks_no_other_greenlet(cluster: Cluster, namespace: str) ->
         assert publisher.publish(ALL, "n", {"я": [1.5, b"\xff"]}, exclude="room", key="both").duplicate
 
 
-async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
-    async def publish(*_: object) -> bytes:
-        return api.PublishResponse(offset="e.1.0").SerializeToString()
-
+@contextlib.asynccontextmanager
+async def grpc_node(publish: Any) -> AsyncIterator[str]:
+    """Serves only `Publish`, and yields the address."""
     methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
     server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
     node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
     await server.start()
     try:
-        command = [sys.executable, "-c", PATCHED, node, f"ipv4:{node}"]
-        output = await asyncio.to_thread(subprocess.check_output, command, timeout=DEADLINE_S)
+        yield node
     finally:
         await server.stop(None)
+
+
+async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
+    async def publish(*_: object) -> bytes:
+        return api.PublishResponse(offset="e.1.0").SerializeToString()
+
+    async with grpc_node(publish) as node:
+        command = [sys.executable, "-c", PATCHED, node, f"ipv4:{node}"]
+        output = await asyncio.to_thread(subprocess.check_output, command, timeout=DEADLINE_S)
     assert output.split() == [b"e.1.0"] * 2
 
 
@@ -135,18 +144,11 @@ async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeyp
         await asyncio.sleep(0.02)
         await context.abort(grpc.StatusCode.UNAVAILABLE, "busy", (("roomcast-code", "overloaded"),))
 
-    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(reject)}
-    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
-    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-    await server.start()
-    ends_at = time.monotonic() + 2
-    monkeypatch.setattr("roomcast._retry.pause", lambda *_: max(ends_at - time.monotonic() - 0.005, 1e-2))
-    try:
-        async with AsyncPublisher(node, timeout=2) as publisher:
-            with pytest.raises(PublishError) as raised:
-                await publisher.publish("a", "n")
-    finally:
-        await server.stop(None)
+    async with grpc_node(reject) as node, AsyncPublisher(node, timeout=2) as publisher:
+        ends_at = time.monotonic() + 2
+        monkeypatch.setattr("roomcast._retry.pause", lambda *_: max(ends_at - time.monotonic() - 0.005, 1e-2))
+        with pytest.raises(PublishError) as raised:
+            await publisher.publish("a", "n")
     assert raised.value.code == "overloaded"
 
 

@@ -6,7 +6,7 @@
 import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { WireError } from "../wire.js";
-import { ATTEMPT_MS, ATTEMPT_MS_MIN, Failure, type Http } from "./http.js";
+import { ATTEMPT_MS, Failure, type Http } from "./http.js";
 import type { Outage } from "./outage.js";
 
 /** The API's limit. */
@@ -79,7 +79,7 @@ export class Batches {
     }
     queue.publishes.delete(publish);
     // A retry may have begun just before the deadline, and only its response makes the outcome certain.
-    if (isPending(publish) && publish.failure && publish.uncertain) await this.#wait(queue, Math.min(ATTEMPT_MS_MIN, this.http.timeout));
+    if (isPending(publish) && publish.failure && publish.uncertain) await this.#wait(queue, this.http.attemptMsMin);
     if (!queue.publishes.size && this.#queues.get(namespace) === queue) this.#queues.delete(namespace);
     if (publish.offset !== undefined) return publish.offset;
     const failure = publish.failure ?? new Failure({ code: "unavailable", message: `the publish did not succeed within ${this.http.timeout} ms` });

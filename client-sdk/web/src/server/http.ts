@@ -10,7 +10,7 @@ import type { ServerOptions } from "./types.js";
 /** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
 export const ATTEMPT_MS = 8000;
 /** An attempt gets this long even at the deadline. Aborting it at once would turn a certain rejection into an unknown outcome. */
-export const ATTEMPT_MS_MIN = 250;
+const ATTEMPT_MS_MIN = 250;
 /** The errors of Node.js and Bun for a request that was never sent. */
 const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
 
@@ -70,6 +70,8 @@ function toSearch(query: Query = {}): string {
 
 export class Http {
   readonly timeout: number;
+  /** The time that an attempt gets even at the deadline. */
+  readonly attemptMsMin: number;
   readonly #urls: string[];
   readonly #headers: Record<string, string>;
   readonly #fetch: ServerOptions["fetch"];
@@ -79,6 +81,7 @@ export class Http {
   constructor({ url, token, timeout = TIMEOUT_MS, fetch }: ServerOptions) {
     checkCount("timeout", timeout, 1);
     this.timeout = timeout;
+    this.attemptMsMin = Math.min(ATTEMPT_MS_MIN, timeout);
     this.#urls = [url].flat().map(parseUrl);
     if (!this.#urls.length) throw new RoomcastError("invalid", "url must have at least one address");
     // The error of `fetch` would quote the token.
@@ -138,7 +141,7 @@ export class Http {
     let mayBeApplied = false;
     for (let failures = 1; ; failures++) {
       try {
-        const left = Math.max(deadline - performance.now(), Math.min(ATTEMPT_MS_MIN, this.timeout));
+        const left = Math.max(deadline - performance.now(), this.attemptMsMin);
         return await this.attemptJson<Reply>(request, Math.min(ATTEMPT_MS, left));
       } catch (error) {
         const failure = error as Failure;

@@ -128,7 +128,6 @@ def _limits(handshake: object) -> tuple[float, float]:
         with contextlib.suppress(ValueError, LookupError, TypeError):
             settings = json.loads(handshake[1:])
             silence_max_ms = settings["pingInterval"] + settings["pingTimeout"]
-            return silence_max_ms / 1000, int(
-                settings["maxPayload"]
-            ) if "maxPayload" in settings else math.inf
+            max_payload = int(settings["maxPayload"]) if "maxPayload" in settings else math.inf
+            return silence_max_ms / 1000, max_payload
     raise ConnectionError(f"the server has sent no Engine.IO handshake, but {handshake!r:.100}")
