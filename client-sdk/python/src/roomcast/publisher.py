@@ -121,7 +121,7 @@ class _Base(Generic[_Channel]):
         - `token`: an API token, or a function that returns one. The default is the first token in the file
           that `ROOMCAST_API_TOKEN_FILE` names.
         - `timeout`: the seconds for all attempts. If the retry time of an overloaded node would exceed it,
-          `publish` raises the error, with `retry_after`.
+          `publish` raises the error, with `retry_after`. A last retry can take 0.25 seconds longer.
         - `attempt_timeout`: the seconds to wait for one node.
 
         Without a `timeout`, a publish fails after 15 seconds, after 2 seconds if no node accepts a
