@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import json
+import os
+import signal
 import socket
 import subprocess
 import sys
@@ -11,7 +13,7 @@ from pathlib import Path
 import pytest
 from celery import Celery
 
-from cluster import Cluster, claim_ports, until
+from cluster import DEADLINE_S, Cluster, claim_ports, until
 from manager_world import Options, Peer, World, received, serve
 from proxy import Proxy
 
@@ -53,7 +55,7 @@ class Scene:
     async def serve(self, host: str, last_event: str = "") -> tuple[subprocess.Popen[bytes], Peer]:
         """Starts a server and its client, and then slows the way to the cluster."""
         command, transport = SERVERS[host]
-        port = self.world.enter_context(claim_ports()).getsockname()[1] + 1
+        self._port = port = self.world.enter_context(claim_ports()).getsockname()[1] + 1
         mode = "gevent" if "gevent" in host else "threading"
         process = self.start(command.replace("PORT", str(port)), MODE=mode, LAST_EVENT=last_event)
         await until(lambda: is_listening(port))
@@ -61,6 +63,15 @@ class Scene:
         peer.io.reconnection = False
         self.proxy.delay_s = DELAY_S
         return process, peer
+
+    async def terminate(self, host: str, process: subprocess.Popen[bytes]) -> None:
+        process.terminate()
+        # The main thread of Granian's WSGI worker waits without a timeout, and only it runs handlers.
+        # The worker therefore misses a signal that the kernel gives to another thread, also without Roomcast.
+        async with asyncio.timeout(DEADLINE_S):
+            while host == "granian wsgi" and process.poll() is None and is_listening(self._port):
+                os.killpg(process.pid, signal.SIGTERM)
+                await asyncio.sleep(DELAY_S)
 
     async def expect(self, process: subprocess.Popen[bytes]) -> None:
         await received([self.observer], *EXPECTED[-1])
@@ -89,7 +100,7 @@ async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str
     has_own_handlers, has_queued = await peer.call("count")
     assert has_own_handlers
     assert not (has_queued and host == "no signal handler")
-    process.terminate()
+    await scene.terminate(host, process)
     # Some hosts wait for their WebSockets.
     if not host.startswith("gunicorn"):
         await received([scene.observer], *EXPECTED[-1])
