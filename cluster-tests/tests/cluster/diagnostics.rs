@@ -100,7 +100,7 @@ async fn status_warns_about_two_voters_and_reports_a_dead_one_as_the_root_cause(
 }
 
 #[tokio::test]
-async fn a_hung_gateway_is_reported_after_its_lease_and_one_that_shut_down_is_not() {
+async fn a_hung_gateway_is_reported_after_its_lease_unless_it_has_shut_down_or_is_replaced() {
     let mut cluster = Cluster::start(&ClusterSpec::new(1).gateways(2))
         .await
         .unwrap();
@@ -128,6 +128,17 @@ async fn a_hung_gateway_is_reported_after_its_lease_and_one_that_shut_down_is_no
     registered(apis[0], 1).await;
     for api in &apis[..2] {
         status_begins(*api, "all is well", 0).await;
+    }
+
+    // A gateway at another address replaces a lost one, before or after the lease has ended.
+    for (lost, replacement, is_late) in [(1, 2, false), (2, 1, true)] {
+        cluster.nodes[lost].kill9().unwrap();
+        if is_late {
+            status_begins(apis[0], "WARNING  a gateway does not respond", 3).await;
+        }
+        cluster.restart(replacement).await.unwrap();
+        registered(apis[0], 1).await;
+        status_begins(apis[0], "all is well", 0).await;
     }
 }
 

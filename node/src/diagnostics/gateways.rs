@@ -3,6 +3,9 @@
 //! The Raft log drops a gateway when its lease ends, whether it hangs or has shut down. To tell the
 //! two apart, a gateway announces its shutdown to the other nodes, and each member remembers the
 //! gateways that left the log without an announcement. All of this is kept in memory only.
+//!
+//! A gateway that starts after a loss replaces one lost gateway, whatever its address. It can
+//! register before the lost gateway's lease ends, so a member then checks which gateways respond.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -27,6 +30,9 @@ use super::remote;
 const DEPARTED_PATH: &str = "/peer/departed-gateways";
 /// How often a member checks the registered gateways.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Gateways that appear within this time have started together, so neither replaces the other. It
+/// exceeds the time in which a member notices a new gateway and queries the others.
+const STARTED_TOGETHER: Duration = Duration::from_secs(3);
 
 /// Watches the gateways of the cluster.
 #[derive(Debug, Default)]
@@ -45,23 +51,72 @@ struct Watched {
     host: Option<String>,
     /// Whether its version announces a shutdown; `None` until it has responded once.
     announces: Option<bool>,
+    /// When this node first saw it in the Raft log.
+    seen_at: Instant,
     /// When it left the Raft log.
     lost_at: Option<Instant>,
+    /// Whether it is new, and may still replace a gateway at another address.
+    may_replace: bool,
+    /// Whether a new gateway has replaced it. A response from it undoes that.
+    is_replaced: bool,
 }
 
 impl Gateways {
     /// Starts to watch gateways that are registered now.
-    fn watch(&mut self, registered: &[PeerAddress]) {
+    fn watch(&mut self, registered: &[PeerAddress], now: Instant) {
         for gateway in registered {
-            if self.watched.len() >= limits::GATEWAYS_WATCHED_MAX {
-                return;
+            if self.watched.len() >= limits::GATEWAYS_WATCHED_MAX
+                || self.watched.contains_key(&gateway.id)
+            {
+                continue;
             }
-            self.watched.entry(gateway.id).or_insert_with(|| Watched {
+            let is_restart = self
+                .watched
+                .values()
+                .any(|of| of.address == gateway.address);
+            let watched = Watched {
                 address: gateway.address.clone(),
                 host: None,
                 announces: None,
+                seen_at: now,
                 lost_at: None,
+                may_replace: !is_restart,
+                is_replaced: false,
+            };
+            self.watched.insert(gateway.id, watched);
+        }
+    }
+
+    fn ids(&self, is_wanted: impl Fn(&Watched) -> bool) -> Vec<NodeId> {
+        let wanted = self.watched.iter().filter(|(_, of)| is_wanted(of));
+        wanted.map(|(id, _)| *id).collect()
+    }
+
+    /// Lets each `new` gateway replace one that was lost before it appeared, or else one that does
+    /// not respond. `responds` has the gateways that were queried after the new ones had appeared.
+    fn replace(&mut self, new: &[NodeId], responds: &BTreeMap<NodeId, bool>) {
+        let mut addresses = BTreeMap::<String, usize>::new();
+        for (id, watched) in &mut self.watched {
+            watched.is_replaced &= responds.get(id) != Some(&true);
+            *addresses.entry(watched.address.clone()).or_default() += 1;
+        }
+        for id in new {
+            let Some(replacement) = self.watched.get_mut(id) else {
+                continue;
+            };
+            replacement.may_replace = false;
+            let appeared = replacement.seen_at;
+            let candidates = self.watched.iter_mut().filter(|(id, of)| {
+                let was_lost = of.lost_at.is_some_and(|at| at <= appeared);
+                let is_silent = responds.get(*id).map_or(of.lost_at.is_some(), |it| !it);
+                let is_older = of.seen_at + STARTED_TOGETHER <= appeared;
+                // A gateway that was restarted at its address has its replacement already.
+                let is_open = !of.is_replaced && addresses[&of.address] == 1;
+                is_open && (was_lost || (is_silent && is_older))
             });
+            if let Some((_, replaced)) = candidates.max_by_key(|(_, of)| of.lost_at) {
+                replaced.is_replaced = true;
+            }
         }
     }
 
@@ -77,10 +132,10 @@ impl Gateways {
                 return true;
             }
             // A restarted gateway has a new id.
-            let is_replaced = registered.iter().any(|new| new.address == watched.address);
+            let is_restarted = registered.iter().any(|new| new.address == watched.address);
             let lost_for = now.duration_since(*watched.lost_at.get_or_insert(now));
             let is_recent = lost_for < limits::LOST_GATEWAY_REPORTED_FOR;
-            is_recent && !is_replaced && watched.announces != Some(false)
+            is_recent && !is_restarted && !watched.is_replaced && watched.announces != Some(false)
         });
     }
 
@@ -110,11 +165,11 @@ impl GatewayWatch {
         let registered = cluster.consensus().peers().gateways();
         // A node that replays its log sees gateways that left long ago.
         let is_current = cluster.has_lease();
-        let mut gateways = self.0.lock();
+        let (mut gateways, now) = (self.0.lock(), Instant::now());
         if is_current {
-            gateways.watch(&registered);
+            gateways.watch(&registered, now);
         }
-        gateways.update(&registered, Instant::now());
+        gateways.update(&registered, now);
         roomcast_platform::metrics::gateways_lost().set(gateways.lost().count() as f64);
     }
 
@@ -157,7 +212,10 @@ impl GatewayWatch {
         };
         let poll = async {
             loop {
-                self.probe_new_gateways(cluster).await;
+                tokio::join!(
+                    self.probe_new_gateways(cluster),
+                    self.find_replaced(cluster)
+                );
                 self.poll_members(cluster).await;
                 cluster.consensus().cadence().sleep(CHECK_INTERVAL).await;
             }
@@ -167,12 +225,8 @@ impl GatewayWatch {
 
     /// A gateway of an earlier version never announces its shutdown, and must not count as lost.
     async fn probe_new_gateways(&self, cluster: &Cluster) {
-        let new: Vec<NodeId> = {
-            let gateways = self.0.lock();
-            let watched = gateways.watched.iter();
-            let new = watched.filter(|(_, of)| of.announces.is_none() && of.lost_at.is_none());
-            new.map(|(id, _)| *id).collect()
-        };
+        let is_new = |of: &Watched| of.announces.is_none() && of.lost_at.is_none();
+        let new = self.0.lock().ids(is_new);
         let responses = join_all(new.iter().map(|id| probe(cluster, *id))).await;
         let mut gateways = self.0.lock();
         for (id, response) in new.iter().zip(responses) {
@@ -183,6 +237,17 @@ impl GatewayWatch {
                 watched.host = host;
             }
         }
+    }
+
+    /// Queries all registered gateways after a new one has appeared, and otherwise only the
+    /// replaced ones.
+    async fn find_replaced(&self, cluster: &Cluster) {
+        let new = self.0.lock().ids(|of| of.may_replace);
+        let is_due = |of: &Watched| of.lost_at.is_none() && (of.is_replaced || !new.is_empty());
+        let queried = self.0.lock().ids(is_due);
+        let responses = join_all(queried.iter().map(|id| exchange(cluster, *id, &[]))).await;
+        let responds = queried.into_iter().zip(responses.iter().map(Result::is_ok));
+        self.0.lock().replace(&new, &responds.collect());
     }
 
     /// Another member may have received an announcement that this node has missed.
@@ -275,14 +340,14 @@ mod tests {
     /// Gateway 7 has left the log without an announcement.
     fn with_lost_gateway(now: Instant) -> Gateways {
         let mut gateways = Gateways::default();
-        gateways.watch(&at(7, "a:1"));
+        gateways.watch(&at(7, "a:1"), now);
         gateways.update(&[], now);
         assert_eq!(gateways.lost().collect::<Vec<_>>(), [(7, "a:1")]);
         gateways
     }
 
     #[test]
-    fn a_gateway_is_lost_until_it_returns_or_is_replaced_or_the_report_expires() {
+    fn a_gateway_is_lost_until_it_returns_or_is_restarted_or_the_report_expires() {
         let now = Instant::now();
         let expired = now + limits::LOST_GATEWAY_REPORTED_FOR;
         for (registered, when, lost) in [
@@ -294,6 +359,56 @@ mod tests {
             let mut gateways = with_lost_gateway(now);
             gateways.update(&registered, when);
             assert_eq!(gateways.lost().count(), lost, "{registered:?}");
+        }
+    }
+
+    /// Runs steps such as `+7a` (gateway 7 registers at address a), `!7` (it hangs), `=7` (it
+    /// responds again) and `-7` (its lease ends). A member's round follows each step, and `.` lets
+    /// time pass. Returns the number of lost gateways.
+    fn lost_after(steps: &str) -> usize {
+        let (mut gateways, mut now) = (Gateways::default(), Instant::now());
+        let (mut registered, mut responds) = (Vec::new(), BTreeMap::new());
+        for step in steps.split(' ') {
+            let id = step.get(1..2).map_or(0, |id| id.parse().unwrap());
+            match &step[..1] {
+                "+" => registered.extend(at(id, &step[2..])),
+                "-" => registered.retain(|gateway| gateway.id != id),
+                "." => now += STARTED_TOGETHER,
+                _ => {}
+            }
+            responds.insert(id, step.starts_with(['+', '=']));
+            responds.retain(|id, _| registered.iter().any(|gateway| gateway.id == *id));
+            gateways.watch(&registered, now);
+            gateways.update(&registered, now);
+            gateways.replace(&gateways.ids(|of| of.may_replace), &responds);
+        }
+        gateways.update(&registered, now);
+        gateways.lost().count()
+    }
+
+    #[test]
+    fn a_gateway_that_starts_after_a_loss_replaces_one_lost_gateway() {
+        for (steps, lost, case) in [
+            ("+1a . -1 +2b", 0, "after the lease has ended"),
+            ("+1a . !1 +2b -1", 0, "before the lease has ended"),
+            ("+1a +2b . -1 -2 +3c", 1, "one of two"),
+            ("+1a +2b . !1 !2 +3c +4d -1 -2", 0, "both"),
+            (
+                "+1a +2b . -1 -2 +3a",
+                1,
+                "a restart replaces no other gateway",
+            ),
+            (
+                "+1a +2b . !1 !2 +3b +4c -1 -2",
+                0,
+                "a restart and a replacement",
+            ),
+            ("+1a . +2b !1 -1", 1, "a start before the loss"),
+            ("+1a !1 +2b . -1", 1, "gateways that start together"),
+            ("+1a . !1 +2b =1 !1 -1", 1, "a gateway that was only slow"),
+            ("+1a . -1 +2b . -2", 1, "the replacement is lost too"),
+        ] {
+            assert_eq!(lost_after(steps), lost, "{case}");
         }
     }
 
@@ -309,7 +424,7 @@ mod tests {
     #[test]
     fn a_gateway_of_an_earlier_version_is_never_lost() {
         let mut gateways = Gateways::default();
-        gateways.watch(&at(7, "a:1"));
+        gateways.watch(&at(7, "a:1"), Instant::now());
         gateways.watched.get_mut(&7).unwrap().announces = Some(false);
         gateways.update(&[], Instant::now());
         assert_eq!(gateways.lost().count(), 0);

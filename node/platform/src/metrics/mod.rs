@@ -299,8 +299,8 @@ metrics_table! {
     Gauge peer_round_trip_max_seconds() "roomcast_peer_round_trip_max_seconds"
         "The peer-round-trip setting in seconds; NaN on a gateway";
     Gauge gateways_lost() "roomcast_gateways_lost"
-        "Gateways that lost their lease in the last hour without shutting down, and have not \
-         returned";
+        "Gateways that lost their lease in the last hour without shutting down, and have neither \
+         returned nor been replaced";
     Counter members_changed(change) "roomcast_members_changed_total"
         "Membership changes led by this node, by change: added, removed, votes";
     Gauge membership_change_pending() "roomcast_membership_change_pending"
