@@ -15,7 +15,8 @@ use roomcast_cluster_tests::prerequisite::unsupported;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_testkit::wait::{ensure, eventually};
-use serde_json::json;
+use roomcast_testkit::wire::Wire;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -145,6 +146,7 @@ async fn a_full_disk_rejects_publishes_until_there_is_space() {
         assert!(Instant::now() < deadline, "{answer:?}");
         sleep(Duration::from_millis(100)).await;
     }
+    fixture.cluster.wait_all_ready().await.unwrap();
     let client = fixture.raw(0);
     client
         .wait_for("connected", LATER, |state| state.connected)
@@ -160,6 +162,56 @@ async fn a_full_disk_rejects_publishes_until_there_is_space() {
     }
     fixture.wait_acked(100, LATER).await;
     fixture.finish("a disk that was full").await;
+}
+
+/// Restarts a node with a reserve that far exceeds its free space.
+fn restart_without_space(cluster: &mut Cluster, node: usize) {
+    let process = &mut cluster.nodes[node];
+    process.kill9().unwrap();
+    let reserve = ["--disk-reserve-bytes", "1024GiB"];
+    process.args_mut().extend(reserve.map(str::to_owned));
+    process.restart().unwrap();
+}
+
+/// Connects a client with this payload, and returns the node's response.
+async fn connect(addr: SocketAddr, auth: &Value) -> Value {
+    let mut wire = Wire::connect(addr, "").await.unwrap();
+    wire.connect_namespace("/", auth).await.unwrap().data
+}
+
+#[tokio::test]
+async fn members_are_ready_for_reads_resumes_and_backups_unless_another_one_has_space() {
+    for members in [1, 3] {
+        let spec = ClusterSpec::new(members).gateways(1);
+        let mut cluster = Cluster::start(&spec).await.unwrap();
+        let session = connect(cluster.addrs[0].client, &json!({})).await;
+        let before = publish(&cluster, 0, "before").await.body;
+        let before: Value = serde_json::from_str(&before).unwrap();
+        let resume = json!({ "pid": session["pid"], "offset": before["offset"] });
+        for node in 0..members {
+            restart_without_space(&mut cluster, node);
+            if node == 0 && members > 1 {
+                wait_history(&cluster, 1).await;
+                wait_not_ready(&cluster, 0, "disk-reserve-bytes").await;
+            }
+        }
+        for node in 0..members {
+            wait_low(&cluster, node, true).await;
+        }
+        for node in 0..=members {
+            cluster.wait_ready(node).await.unwrap();
+            wait_history(&cluster, node).await;
+            assert!(history(&cluster, node).await.body.contains("before"));
+            eventually(LATER, POLL, || async {
+                let body = publish(&cluster, node, "rejected").await.body;
+                ensure(body.contains("disk-reserve-bytes"), body)
+            })
+            .await;
+            let resumed = connect(cluster.addrs[node].client, &resume).await;
+            assert_eq!(resumed["sid"], session["sid"], "node {node} of {members}");
+        }
+        wait_backed_up(&cluster, 0, &cluster.folder().join("backup")).await;
+    }
 }
 
 /// A node that only forwards publishes needs disk space only for its replica. Its clients continue,
@@ -230,8 +282,9 @@ async fn a_node_keeps_running_and_can_restart_on_a_full_disk() {
             disk.fill(0).unwrap();
             cluster.nodes[0].restart().unwrap();
         }
-        wait_not_ready(&cluster, 0, "this node's disk").await;
-        // A sole voter that restarts listens for other members before it leads.
+        wait_low(&cluster, 0, true).await;
+        // No other node could serve the clients better.
+        cluster.wait_ready(0).await.unwrap();
         wait_history(&cluster, 0).await;
         // Fill the space that the log has freed.
         disk.fill(0).unwrap();
@@ -245,9 +298,7 @@ async fn a_node_keeps_running_and_can_restart_on_a_full_disk() {
         assert!(read.body.contains("before"), "{read:?}");
     }
     disk.empty().unwrap();
-    cluster.wait_ready(0).await.unwrap();
-    let answer = publish(&cluster, 0, "after").await;
-    assert_eq!(answer.status, 200, "{answer:?}");
+    wait_published(&cluster, 0, "after").await;
     let read = history(&cluster, 0).await;
     let right = ["before", "after"].map(|text| read.body.contains(text));
     assert!(
@@ -319,7 +370,8 @@ async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_th
     let stuck = http::post(cluster.addrs[leader].api, "/v1/publish", &body).await;
     assert!(!stuck.is_ok_and(|answer| answer.status == 200));
     disks[leader].fill(LEFT).unwrap();
-    wait_not_ready(&cluster, leader, "this node's disk has").await;
+    wait_low(&cluster, leader, true).await;
+    cluster.wait_all_ready().await.unwrap();
     wait_backed_up(&cluster, follower, &folder.path().join("backup")).await;
 
     retain("1s");

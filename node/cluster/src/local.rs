@@ -41,11 +41,19 @@ impl LocalGroups {
         Ok(())
     }
 
+    /// Whether this node serves its clients as well as any member could, despite its disk. Leaders
+    /// move to voters with free space, so no voter has any if all leaders reject events.
+    fn is_as_good_as_others(&self) -> bool {
+        let is_in_step = |group: &Arc<Group>| group.refuses_new_events() && group.holds_lease();
+        self.groups.iter().all(is_in_step) && self.serves().is_ok()
+    }
+
     /// Returns the reason if the node is not ready.
     pub(crate) fn ready(&self) -> Result<(), String> {
         match self.consensus.disk_trouble() {
-            Some(trouble) => return Err(trouble),
             None => self.serves()?,
+            Some(_) if self.is_as_good_as_others() => {}
+            Some(trouble) => return Err(trouble),
         }
         match self.consensus.awaited_vote() {
             Some(what) => Err(format!("this node is waiting for {what}")),

@@ -299,8 +299,8 @@ impl Cluster {
         self.local.groups.iter().any(|group| group.holds_lease())
     }
 
-    /// Checks readiness. The disk must be neither full nor stalled, and in every group this node
-    /// must hold its lease and know a current or very recent leader.
+    /// Checks readiness. In every group, this node must hold its lease and know a current or very
+    /// recent leader. Its disk must not be stalled, and may be low only if all leaders' disks are.
     ///
     /// # Errors
     /// A human-readable reason why the node is not ready.

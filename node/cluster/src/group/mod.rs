@@ -412,7 +412,7 @@ impl Group {
 
     /// Whether the group's leader has no disk space for new events. If another node leads, this is
     /// known from the last lease renewal.
-    fn refuses_new_events(&self) -> bool {
+    pub(crate) fn refuses_new_events(&self) -> bool {
         let consensus = &self.history.consensus;
         let was_rejecting = self.refuses_events.read().is_some();
         let is_in_doubt = was_rejecting || !consensus.has_space();

@@ -113,6 +113,7 @@ impl LeaderBalancer {
         is_backing_off
             || self.is_leaving.load(Relaxed)
             || local.ready().is_err()
+            || !local.consensus.has_space()
             || local.consensus.is_disk_queue_full()
             || local.consensus.disk_lag() >= DECLINING_DISK_LAG
     }
