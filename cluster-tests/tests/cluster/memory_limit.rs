@@ -75,9 +75,10 @@ async fn wait_for(cluster: &Cluster, name: &str, labels: &[&str], holds: impl Fn
 #[ignore = "needs root"]
 async fn the_pools_and_the_states_limit_follow_a_resized_container() -> io::Result<()> {
     let container = Container::new(1024)?;
-    let cluster = Cluster::start(&container.spec()).await?;
-    for (limit, state, requests) in [(1024, 372, 62), (256, 84, 14), (2048, 756, 126)] {
-        container.resize(limit)?;
+    let cluster = Cluster::start(&container.spec().flag("--memory-limit", "2GiB")).await?;
+    for (size, state, requests) in [(1024, 372, 62), (256, 84, 14), (3072, 756, 126)] {
+        container.resize(size)?;
+        let limit = size.min(2048);
         for (name, labels, mebibytes) in [
             ("roomcast_memory_max_bytes", &[][..], limit),
             ("roomcast_resource_max_bytes", &[r#""state""#], state),
@@ -98,11 +99,11 @@ async fn near_its_limit_a_node_withholds_its_pools_and_still_serves_small_reques
 -> io::Result<()> {
     const BACKSTOP: &str = "roomcast_memory_backstop_bytes";
     let container = Container::new(1024)?;
-    let cluster = Cluster::start(&container.spec().flag("--memory-limit", "512MiB")).await?;
-    // The pools have 240 MiB, and keep a sixteenth. An idle node has more than 4 MiB.
+    let cluster = Cluster::start(&container.spec().flag("--memory-limit", "128MiB")).await?;
+    // The pools have 48 MiB, and keep a sixteenth. An idle node has more than 4 MiB.
     container.resize(4)?;
     wait_for(&cluster, BACKSTOP, &[], |bytes| {
-        bytes == f64::from(225 << 20)
+        bytes == f64::from(45 << 20)
     })
     .await;
     let publish = r#"{"rooms":["a"],"event":"e"}"#;

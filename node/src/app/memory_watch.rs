@@ -47,7 +47,7 @@ impl MemoryLimits {
 
     /// The bytes that the node divides.
     pub(super) fn of_node(&self) -> u64 {
-        self.configured.unwrap_or(self.of_container())
+        node_limit(self.configured, self.of_container())
     }
 
     /// The bytes that the resident memory must stay below, while the kernel holds `socket_bytes`
@@ -70,6 +70,15 @@ impl MemoryLimits {
             self.container = [self.container[1], container];
         }
     }
+}
+
+/// Returns the bytes that a node divides, given `memory_limit` and the container's limit.
+///
+/// The setting cannot exceed the container's limit, or a resize would leave the state free to
+/// outgrow the container. It is never lowered below its own minimum.
+pub(crate) fn node_limit(configured: Option<u64>, container: u64) -> u64 {
+    let available = container.max(limits::MEMORY_LIMIT_MIN);
+    configured.map_or(container, |configured| configured.min(available))
 }
 
 fn read_container() -> u64 {
@@ -167,6 +176,12 @@ mod tests {
             let limits = limits(configured, shares_process);
             assert_eq!((limits.of_node(), limits.of_process(0)), (node, process));
         }
+    }
+
+    #[test]
+    fn a_configured_limit_applies_only_while_the_container_has_that_much() {
+        let applied = [4096, 512, 64].map(|mib| node_limit(Some(2048 << 20), mib << 20) >> 20);
+        assert_eq!(applied, [2048, 512, 128]);
     }
 
     #[test]

@@ -41,6 +41,7 @@ use std::time::Duration;
 use clients::ClientAccess;
 pub use compat::serve;
 use config_report::ConfigReport;
+pub(crate) use memory_watch::node_limit;
 pub(crate) use page::chat as chat_page;
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_platform::edge::{self, TcpListener};

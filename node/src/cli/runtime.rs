@@ -8,6 +8,7 @@ use roomcast_platform::process;
 use tokio::runtime::{Builder, Runtime};
 
 use super::Failure;
+use crate::app::node_limit;
 
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 
@@ -29,7 +30,7 @@ pub(super) fn run_service<T, E: Into<Failure>>(
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, Failure> {
     let requested = env::var(WORKERS_VARIABLE).ok();
-    let memory_limit = memory_limit.unwrap_or_else(process::memory_max_bytes);
+    let memory_limit = node_limit(memory_limit, process::memory_max_bytes());
     let runtime = Builder::new_multi_thread()
         .worker_threads(workers(requested.as_deref(), memory_limit)?)
         .enable_all()
