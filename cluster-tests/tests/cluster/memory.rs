@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_testkit::wait::{ensure, eventually};
 use roomcast_testkit::wire::{Frame, Wire};
 use serde_json::{Value, json};
+use tokio::process::Command;
 
 const LIMIT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(20);
@@ -110,6 +112,57 @@ async fn check_clients(addr: SocketAddr) {
     panic!("{} clients have joined, and none was rejected", wires.len());
 }
 
+/// Runs `config check` as the Helm chart does, and returns the exit code and the output.
+async fn config_check(seed: SocketAddr, limit: &str) -> (Option<i32>, String) {
+    let mut check = Command::new(roomcast_binary().unwrap());
+    check.args(["config", "check", "--seeds", &seed.to_string()]);
+    check.args(["--memory-limit", limit]);
+    check.args(["--mode", "development", "--data-dir", "/nonexistent"]);
+    let output = check.env("ROOMCAST_CHECK_CLUSTER", "true").output().await;
+    let output = output.unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(!text.contains("ROOMCAST_CHECK_CLUSTER"), "{text}");
+    (output.status.code(), text)
+}
+
+/// The state is full, and the smallest member has 128 MiB.
+async fn check_limits(member: SocketAddr, gateway: SocketAddr) {
+    for (seed, limit, expected) in [
+        (member, "256MiB", "has 84MiB for it\n"),
+        (member, "128MiB", "has 36MiB for it"),
+        (gateway, "128MiB", "not checked"),
+    ] {
+        let (code, text) = config_check(seed, limit).await;
+        assert!(code == Some(0) && text.contains(expected), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_memory_limit_that_the_state_does_not_fit_is_rejected_before_a_restart() {
+    let spec = ClusterSpec::new(1).flag("--memory-limit", "512MiB");
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    let (api, peer) = (cluster.addrs[0].api, cluster.addrs[0].peer);
+    assert_eq!(config_check(peer, "128MiB").await.0, Some(0));
+    for number in 0..150 {
+        let response = publish(api, "/flood", number, 1000).await;
+        assert!(response["offset"].is_string(), "{response}");
+    }
+    let (code, text) = config_check(peer, "128MiB").await;
+    assert_eq!(code, Some(2), "{text}");
+    let needed = text.split_whitespace().last().unwrap();
+    assert_eq!(config_check(peer, needed).await.0, Some(0));
+    eventually(LIMIT, POLL, || async {
+        let problems = http::get(api, "/v1/problems").await.unwrap().body;
+        ensure(problems.contains(r#""problems":[]"#), problems)
+    })
+    .await;
+
+    cluster.nodes[0].pause().unwrap();
+    let (code, text) = config_check(peer, "128MiB").await;
+    assert!(code == Some(0) && text.contains("not checked"), "{text}");
+    cluster.nodes[0].kill9().unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_flood_is_rejected_at_the_smallest_members_limit_and_is_named_to_operators() {
     let spec = ClusterSpec::new(3).gateways(1);
@@ -137,6 +190,7 @@ async fn a_flood_is_rejected_at_the_smallest_members_limit_and_is_named_to_opera
     for expected in ["`state` is scarce", "that node 2 has", "/flood"] {
         assert!(problems.contains(expected), "{problems}");
     }
+    check_limits(cluster.addrs[0].peer, cluster.addrs[3].peer).await;
     check_http_errors(gateway).await;
     check_clients(cluster.addrs[3].client).await;
     cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();

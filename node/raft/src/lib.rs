@@ -84,6 +84,7 @@ pub use api::{
 pub use consensus::Consensus;
 pub use gateways::{StatusReports, gateway_id};
 pub use history::Backfilled;
+pub use identify::measure::measure_state;
 pub use roomcast_wal::{Part, RetainedHistory};
 pub use settings::ENTRY_BYTES_MAX;
 pub use storage::identity::stored_groups;

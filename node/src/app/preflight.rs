@@ -6,6 +6,7 @@ use std::io;
 use std::sync::Arc;
 
 use roomcast_platform::https::{self, Proxies};
+use roomcast_platform::tls::MemberTls;
 
 use super::{ClientAccess, PortTls, ServeError, cors};
 use crate::client_port::HttpSettings;
@@ -75,6 +76,11 @@ impl Preflight {
             .iter()
             .for_each(Warning::log);
         Err(errors)
+    }
+
+    /// Returns the TLS configuration for connections to peer ports.
+    pub(crate) fn peer_tls(&self) -> Option<&MemberTls> {
+        self.tls.members.as_ref()
     }
 
     /// Returns the permission policy, which is empty without a policy file.

@@ -6,8 +6,14 @@ use super::warnings::Warning;
 
 const PREFIX: &str = "ROOMCAST_";
 /// Variables that are read elsewhere: by logging, by the children of `roomcast dev`, by a node in a
-/// StatefulSet, and by the project's tests.
-const OTHERS: [&str; 4] = ["LOG", "PARENT_PIPE", "LEAVE_TIMEOUT", "BIN"];
+/// StatefulSet, by `roomcast config check`, and by the project's tests.
+const OTHERS: [&str; 5] = [
+    "LOG",
+    "PARENT_PIPE",
+    "LEAVE_TIMEOUT",
+    "CHECK_CLUSTER",
+    "BIN",
+];
 /// Suffixes of the variables that Kubernetes and Docker define for a service named `roomcast`.
 const LINKS: [&str; 7] = [
     "_SERVICE_HOST",
@@ -79,6 +85,7 @@ mod tests {
             "ROOMCAST_RETENTION",
             "ROOMCAST_CONFIG",
             "ROOMCAST_LOG",
+            "ROOMCAST_CHECK_CLUSTER",
             "ROOMCAST_SERVICE_HOST",
             "ROOMCAST_API_SERVICE_PORT_HTTP",
             "ROOMCAST_PORT_4000_TCP_ADDR",

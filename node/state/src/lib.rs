@@ -80,7 +80,7 @@ pub use group::{
 pub use group_settings::GraceStatus;
 pub use log::{BUCKET_COUNT, GivenNode, bucket_of, default_table};
 #[doc(hidden)]
-pub use memory::StateBytes;
+pub use memory::{MemoryDemand, StateBytes};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use retention::Removals;
 pub use sessions::{

@@ -89,6 +89,49 @@ impl std::iter::Sum for StateBytes {
     }
 }
 
+/// What decides whether the states of all groups could still grow under another limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MemoryDemand {
+    /// The bytes of all groups.
+    pub all: StateBytes,
+    /// The most that one namespace holds of events.
+    pub namespace_events: u64,
+    /// The most that one namespace holds of sessions.
+    pub namespace_sessions: u64,
+}
+
+impl MemoryDemand {
+    /// Whether a new namespace and the heaviest one could each add an event and a room member, if
+    /// the smallest node had `capacity` bytes for the state.
+    #[must_use]
+    pub fn fits(self, capacity: u64) -> bool {
+        // The least growth to which no exception for small events or small sessions applies.
+        const BYTES: u64 = SMALL_EVENT_BYTES + 1;
+        let sessions = self.all.sessions.min(self.all.total);
+        let memory = MemoryUse {
+            limit: MemoryLimit {
+                capacity,
+                other_bytes: self.all.total,
+                other_session_bytes: sessions,
+                ..MemoryLimit::default()
+            },
+            own: StateBytes::default(),
+            is_divided: true,
+        };
+        let heaviest = NamespaceHolding {
+            footprint: Footprint {
+                events: self.namespace_events,
+                sessions: self.namespace_sessions,
+                ..Footprint::default()
+            },
+            of_identity: None,
+            of_session: SMALL_SESSION_BYTES,
+        };
+        let is_admitted = |it| memory.admits(it, || Some(heaviest)) && memory.admits(it, || None);
+        is_admitted(Growth::Events(BYTES)) && is_admitted(Growth::Sessions(BYTES))
+    }
+}
+
 /// The bytes that an operation may add, by the part of the namespace that grows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Growth {

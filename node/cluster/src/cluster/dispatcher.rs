@@ -14,16 +14,16 @@ use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Ope
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
     ChangeMembersRequest, ChangeMembersResponse, Emit, FollowEffectsRequest, ForwardRequest,
-    ForwardResponse, GrantRequest, GrantResponse, Lease, ProposeRequest, ProposeResponse,
-    QueryRequest, ReadEventsRequest, RelayRequest, RelayResponse, RenewRequest, RenewResponse,
-    UpgradeRequest, relay_request::Kind,
+    ForwardResponse, GrantRequest, GrantResponse, Lease, MeasureStateResponse, ProposeRequest,
+    ProposeResponse, QueryRequest, ReadEventsRequest, RelayRequest, RelayResponse, RenewRequest,
+    RenewResponse, UpgradeRequest, relay_request::Kind,
 };
 use roomcast_raft::ProposeError;
 use roomcast_raft::peers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
     UpgradeStream,
 };
-use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL, Source};
+use roomcast_state::{COMMAND_VERSION, Event, FEATURE_LEVEL, MemoryDemand, Source};
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use tonic::Status;
 
@@ -126,6 +126,25 @@ impl PeerHandler for PeerDispatcher {
         Ok(RenewResponse {
             renewed: request.leases.into_iter().filter_map(renewed).collect(),
             refuses_events: cluster.consensus().disk_trouble().unwrap_or_default(),
+        })
+    }
+
+    async fn on_measure_state(&self) -> Result<MeasureStateResponse, Status> {
+        let cluster = self.cluster()?;
+        let views = cluster.groups().iter().map(|it| it.replica.whole_view());
+        let views: Option<Vec<_>> = views.collect();
+        let views = views.ok_or_else(|| Status::unavailable("this node is a thin gateway"))?;
+        let demand = MemoryDemand::of(&views);
+        // The groups learn a new limit one by one. Any limit above the lowest counts as raised.
+        let limits = views.iter().filter_map(|view| view.memory_limit());
+        let capacity = limits.map(|limit| limit.capacity).min();
+        Ok(MeasureStateResponse {
+            capacity: capacity.unwrap_or(cluster.memory().state_bytes() as u64),
+            bytes: demand.all.total,
+            session_bytes: demand.all.sessions,
+            namespace_event_bytes: demand.namespace_events,
+            namespace_session_bytes: demand.namespace_sessions,
+            applied: views.iter().map(|view| view.position().index).sum(),
         })
     }
 

@@ -91,7 +91,7 @@ fn referrals(cluster_id: &str, responses: &PeerResponses) -> Vec<PeerAddress> {
 }
 
 /// The nodes behind a name that stands for several, such as a headless Service.
-async fn resolve(seed: &str, limit: Duration) -> Vec<String> {
+pub(super) async fn resolve(seed: &str, limit: Duration) -> Vec<String> {
     match timeout(limit, lookup_host(seed)).await {
         Ok(Ok(addresses)) => several(addresses.collect()),
         // The request to the name itself reports the error.

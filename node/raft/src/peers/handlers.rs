@@ -230,6 +230,13 @@ pub trait PeerHandler: Send + Sync + 'static {
             "this node does not handle diagnostic queries",
         ))
     }
+    /// Reports the memory that the replicated state needs. The caller is not a node.
+    #[doc(hidden)]
+    async fn on_measure_state(&self) -> Result<pb::MeasureStateResponse, Status> {
+        Err(Status::unimplemented(
+            "this node does not measure its state",
+        ))
+    }
 }
 
 fn no_thin_gateways() -> Status {

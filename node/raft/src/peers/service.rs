@@ -309,4 +309,11 @@ impl Peer for PeerPort {
         let from = self.peers.check(request.header.as_ref())?;
         self.handler.on_ask(from, request).await.map(Response::new)
     }
+
+    async fn measure_state(
+        &self,
+        _request: Request<pb::MeasureStateRequest>,
+    ) -> Result<Response<pb::MeasureStateResponse>, Status> {
+        self.handler.on_measure_state().await.map(Response::new)
+    }
 }

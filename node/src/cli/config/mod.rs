@@ -2,9 +2,11 @@
 //!
 //! - `changes`: what a configuration would change in a running cluster.
 //! - `conflicts`: node settings that do not fit the running node.
+//! - `memory`: whether the running cluster's state fits the memory limit.
 
 mod changes;
 mod conflicts;
+mod memory;
 
 use roomcast_platform::logging::{start_log, with_causes};
 use serde_json::json;
@@ -18,6 +20,7 @@ use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
 use crate::app::logging::warn_about_unknown_variables;
 use crate::app::preflight::Preflight;
 use crate::config::{ApiTokens, KeyFiles, NodeConfig};
+use crate::spelling::parse_switch;
 
 /// The reasons why a node would not work although each setting is valid.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +48,15 @@ struct CheckArgs {
     settings: SettingFlags,
     #[arg(
         long,
+        env = "ROOMCAST_CHECK_CLUSTER",
+        hide_env_values = true,
+        value_parser = switch,
+        help = "Also fail if the memory limit is too low for the state of the running cluster. \
+            Queries the peer ports in --seeds or --initial-cluster"
+    )]
+    cluster: bool,
+    #[arg(
+        long,
         value_name = "HOST:PORT",
         help = "Also print what would change if the running node with this API port used the \
             configuration. Use https://HOST:PORT if the port has TLS"
@@ -63,6 +75,12 @@ struct CheckArgs {
 struct ConfirmArgs {
     #[command(flatten)]
     client: ApiClient,
+}
+
+/// An empty variable counts as unset.
+fn switch(text: &str) -> Result<bool, &'static str> {
+    let value = parse_switch(text).or(text.is_empty().then_some(false));
+    value.ok_or("expected: true or false")
 }
 
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
@@ -85,6 +103,10 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
     let policy = loaded.policy();
     for warning in [config.warnings(&policy), KeyFiles::of(&config).warnings()].concat() {
         print(&format!("WARNING  {warning}"))?;
+    }
+    if args.cluster {
+        let outcome = memory::check(&config, loaded.peer_tls()).await;
+        print(&outcome.map_err(Unusable)?)?;
     }
     print("the configuration is valid")?;
     let Some(api) = args.api.clone() else {

@@ -9,7 +9,7 @@ use super::GroupState;
 use crate::effects::Refusal;
 use crate::features::Feature;
 use crate::footprint;
-use crate::memory::{Growth, MemoryUse, NamespaceHolding, StateBytes};
+use crate::memory::{Growth, MemoryDemand, MemoryUse, NamespaceHolding, StateBytes};
 use crate::namespaces::{CountPace, KeyScope, NamespaceState, TOMBSTONES_PER_STEP};
 use crate::sessions::Session;
 use crate::work::LOOKUPS_PER_UNIT;
@@ -30,6 +30,23 @@ pub struct NamespaceMemory {
     pub session_bytes: u64,
     /// The identity that holds the most.
     pub heaviest_user: Option<Arc<str>>,
+}
+
+impl MemoryDemand {
+    /// Measures the states of all groups. It visits all namespaces.
+    #[must_use]
+    pub fn of(groups: &[GroupState]) -> Self {
+        let mut demand = Self {
+            all: groups.iter().map(GroupState::state_bytes).sum(),
+            ..Self::default()
+        };
+        for namespace in groups.iter().flat_map(|group| group.namespaces.iter()) {
+            let counted = namespace.counted();
+            demand.namespace_events = demand.namespace_events.max(counted.events);
+            demand.namespace_sessions = demand.namespace_sessions.max(counted.sessions);
+        }
+        demand
+    }
 }
 
 impl GroupState {

@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use roomcast_proto::command::{self, MemoryLimit, command::Body};
-use roomcast_state::{COMMAND_VERSION, FEATURE_LEVEL, OpResult, StateBytes};
+use roomcast_state::{COMMAND_VERSION, FEATURE_LEVEL, MemoryDemand, OpResult, StateBytes};
 
 use crate::group::{Group, reload};
 use crate::memory::{OVERLOADED, of_socket};
@@ -159,10 +159,19 @@ impl Groups {
             let bytes = self.bytes();
             assert!(bytes.total <= bytes_max, "{bytes:?}");
             if rejected >= shape.customers.max(3 * burst) {
+                self.check_prediction();
                 return self.settle();
             }
         }
         panic!("`{template}` was never rejected");
+    }
+
+    /// `config check` must reject a lower limit for a full state, and accept the one that it names.
+    fn check_prediction(&self) {
+        let states = Vec::from_iter(self.all.iter().map(|group| group.state.clone()));
+        let demand = MemoryDemand::of(&states);
+        assert!(!demand.fits(CAPACITY / 16 * 15), "{demand:?}");
+        assert!(demand.fits(demand.all.total / 2 * 3), "{demand:?}");
     }
 
     /// Users of an existing and of a new customer connect, join and resume.

@@ -1,0 +1,131 @@
+//! Checks that the state of the running cluster fits a node's memory limit.
+
+use roomcast_platform::tls::MemberTls;
+use roomcast_platform::{printable, process};
+use roomcast_proto::peer::MeasureStateResponse;
+use roomcast_state::{MemoryDemand, StateBytes};
+use roomcast_types::units::show_mebibytes;
+
+use crate::app::{memory_of, node_limit};
+use crate::config::{NodeConfig, Role};
+
+/// The suggested limit lets the state grow by this fraction, so that it still passes a later check.
+const GROWTH_DIVISOR: u64 = 8;
+
+/// Returns the text to print, or the reason why the limit is too low.
+pub(super) async fn check(config: &NodeConfig, tls: Option<&MemberTls>) -> Result<String, String> {
+    let mut addresses = config.identity.seeds.clone();
+    if addresses.is_empty() {
+        let members = config.identity.initial_cluster.iter();
+        addresses.extend(members.map(|member| member.address.clone()));
+    }
+    let limit = node_limit(config.memory_limit, process::memory_max_bytes());
+    match roomcast_raft::measure_state(&addresses, tls).await {
+        Ok(running) => judge(config.role, limit, &running),
+        // This is no failure, because the change may create or repair the cluster.
+        Err(reasons) => {
+            let reasons = reasons
+                .iter()
+                .map(|it| format!("\n  {}", printable::line(it)));
+            Ok(format!(
+                "WARNING  the memory limit was not checked, because no node reported the size of \
+                 the cluster's state{}",
+                reasons.collect::<String>()
+            ))
+        }
+    }
+}
+
+fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<String, String> {
+    let demand = MemoryDemand {
+        all: StateBytes {
+            total: running.bytes,
+            sessions: running.session_bytes,
+        },
+        namespace_events: running.namespace_event_bytes,
+        namespace_sessions: running.namespace_session_bytes,
+    };
+    // A gateway is judged as if it held the whole state.
+    let memory = memory_of(role, limit, true);
+    let capacity = memory.state_bytes() as u64;
+    let grown = running.bytes.saturating_add(running.bytes / GROWTH_DIVISOR);
+    let [size, limit, part, needed] = [
+        running.bytes,
+        limit,
+        capacity,
+        memory.limit_for_state(grown),
+    ]
+    .map(show_mebibytes);
+    let facts = format!(
+        "the cluster's state takes {size}, and a memory limit of {limit} has {part} for it"
+    );
+    if demand.fits(capacity) {
+        Ok(facts)
+    } else if role == Role::Gateway {
+        // Only the gateway's own program knows whether it embeds an application.
+        Ok(format!(
+            "the cluster's state takes {size}, which a thin gateway does not hold; a gateway that \
+             embeds a Rust application needs a memory limit of {needed}"
+        ))
+    } else if capacity >= running.capacity {
+        Ok(format!(
+            "WARNING  {facts}, so the state stays full; raise memory-limit, or the container's \
+             limit, to {needed}"
+        ))
+    } else {
+        Err(format!(
+            "{facts}, so publishes or connects would be rejected; keep the present limit, or set \
+             memory-limit, or the container's limit, to at least {needed}"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A cluster whose members have 512 MiB. Each of its namespaces holds an equal part.
+    fn running(events: u64, sessions: u64, namespaces: u64) -> MeasureStateResponse {
+        MeasureStateResponse {
+            capacity: 180 << 20,
+            bytes: (events + sessions) << 20,
+            session_bytes: sessions << 20,
+            namespace_event_bytes: (events << 20) / namespaces,
+            namespace_session_bytes: (sessions << 20) / namespaces,
+            applied: 1,
+        }
+    }
+
+    #[test]
+    fn only_a_lower_limit_with_a_full_state_is_rejected() {
+        // A limit of 256 MiB has 84 MiB for the state.
+        for (role, mebibytes, state, passes) in [
+            (Role::All, 256, running(60, 0, 40), true),
+            (Role::All, 256, running(60, 0, 1), false),
+            (Role::All, 256, running(70, 0, 40), false),
+            (Role::Core, 256, running(70, 0, 40), true),
+            (Role::All, 256, running(0, 55, 40), true),
+            (Role::All, 256, running(0, 65, 40), false),
+            (Role::All, 511, running(400, 0, 1), false),
+            (Role::All, 512, running(400, 0, 1), true),
+            (Role::All, 600, running(400, 0, 1), true),
+            (Role::Gateway, 128, running(400, 0, 1), true),
+        ] {
+            let outcome = judge(role, mebibytes << 20, &state);
+            assert_eq!(outcome.is_ok(), passes, "{outcome:?} for {state:?}");
+        }
+    }
+
+    #[test]
+    fn the_suggested_limit_passes() {
+        for (events, sessions) in [(40, 0), (0, 40), (30, 30), (900, 5), (5, 900)] {
+            for (role, namespaces) in [(Role::All, 1), (Role::Core, 1), (Role::All, 5000)] {
+                let mut state = running(events, sessions, namespaces);
+                state.capacity = u64::MAX;
+                let error = judge(role, 128 << 20, &state).unwrap_err();
+                let needed = error.rsplit(' ').next().unwrap().trim_end_matches("MiB");
+                judge(role, needed.parse::<u64>().unwrap() << 20, &state).unwrap();
+            }
+        }
+    }
+}
