@@ -249,7 +249,8 @@ impl ClientSide {
         );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
-        let watch = Arc::clone(&node.diagnostics).watch_gateways(Arc::clone(cluster));
+        let watch =
+            Arc::clone(&node.diagnostics).watch_cluster(Arc::clone(cluster), config.backup_max_age);
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(watch));
     }

@@ -160,6 +160,14 @@ impl<R: Read> Reader<R> {
         Ok(part)
     }
 
+    /// Reads the part that ends the file.
+    pub(super) fn end(&mut self) -> Result<(), FileError> {
+        match self.next()? {
+            Part::End => Ok(()),
+            _ => Err(self.misplaced()),
+        }
+    }
+
     /// Returns the error for a valid part that appears in the wrong position.
     pub(super) fn misplaced(&self) -> FileError {
         FileError::Damaged(self.at)

@@ -2,6 +2,8 @@
 //!
 //! - `file`: the file format.
 //! - `events`: what a backup contains for each group.
+//! - `group`: reads and checks one group of a backup.
+//! - `folder`: names the backups in a folder, and deletes the old ones.
 //! - `disk`: backs up the data directory of a stopped node.
 //! - `node`: backs up a running cluster.
 //! - `restore`: creates a data directory from a backup.
@@ -12,6 +14,8 @@
 mod file;
 
 mod events;
+pub(crate) mod folder;
+mod group;
 
 mod disk;
 mod node;
@@ -59,7 +63,8 @@ pub(crate) enum BackupError {
     Write(#[source] io::Error),
 }
 
-/// Verifies a whole backup and returns its header. Blocks.
+/// Checks that a backup is complete and undamaged, and returns its header. It needs little memory,
+/// and accepts the states of any version. Blocks.
 ///
 /// # Errors
 /// The file is unreadable or invalid.
@@ -67,6 +72,41 @@ pub(crate) fn check(from: impl Read) -> Result<Header, FileError> {
     let (reader, header) = file::Reader::open(from)?;
     reader.check()?;
     Ok(header)
+}
+
+/// A backup that this version can restore.
+#[derive(Debug)]
+pub(crate) struct Verified {
+    pub(crate) header: Header,
+    /// The number of entries whose events are lost.
+    pub(crate) lacking: u64,
+    /// The memory that the states of all groups count for.
+    pub(crate) state_bytes: u64,
+}
+
+/// Makes every check of a restore, and writes nothing. It holds one group's state at a time.
+/// Blocks.
+///
+/// # Errors
+/// A restore would reject the file.
+pub(crate) fn verify(from: impl Read) -> Result<Verified, BackupError> {
+    let (mut reader, header) = file::Reader::open(from)?;
+    if header.groups.is_empty() {
+        return Err(FileError::NotABackup.into());
+    }
+    let (mut lacking, mut state_bytes) = (0, 0);
+    for (group, summary) in (0..).zip(&header.groups) {
+        group::next_index(group, summary)?;
+        let (state, lost) = group::read(&mut reader, group, summary, |_| Ok(()))?;
+        lacking += lost;
+        state_bytes += state.memory_bytes();
+    }
+    reader.end()?;
+    Ok(Verified {
+        header,
+        lacking,
+        state_bytes,
+    })
 }
 
 /// Summarizes a backup for operators.

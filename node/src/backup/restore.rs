@@ -8,21 +8,17 @@
 //! `node.json` is written last. A node refuses to start if it finds data without that file, because
 //! it would otherwise bootstrap an empty cluster.
 
-use std::collections::BTreeSet;
 use std::io::Read;
 
-use bytes::{Bytes, BytesMut};
 use roomcast_cluster::SettingsMemory;
 use roomcast_proto::backup as pb;
 use roomcast_raft::offline::{InitialCluster, NewDirectory, OfflineError, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
-use roomcast_state::GroupState;
-use roomcast_types::ids::{GroupId, NodeId};
-use roomcast_types::limits;
+use roomcast_types::ids::NodeId;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::BackupError;
-use super::file::{FileError, Part, Reader};
+use super::file::{FileError, Reader};
+use super::{BackupError, group};
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.
@@ -77,15 +73,18 @@ pub(crate) fn restore(
     };
     let mut directory = NewDirectory::begin(reserved, &initial)?;
     let (mut lacking, mut state_bytes, mut is_splitting) = (0, 0, false);
-    for (group, of) in (0..).zip(&header.groups) {
-        let group = GroupRestore {
-            group,
-            last: of.index,
-            shared_through: of.index.saturating_sub(of.unconfirmed),
-            header: &header,
-            is_split: cluster.is_split,
-        };
-        let (lost, state) = group.restore(&mut reader, &mut directory)?;
+    for (group, summary) in (0..).zip(&header.groups) {
+        let last = group::next_index(group, summary)?;
+        directory.begin_group(group, last)?;
+        let store = |entries| Ok(directory.add_history(group, entries)?);
+        let (mut state, lost) = group::read(&mut reader, group, summary, store)?;
+        // The last entry that the old cluster is known to have had in this form.
+        let shared_through = summary.index.saturating_sub(summary.unconfirmed);
+        match cluster.is_split {
+            true => state.begin_split_log(shared_through, header.taken_ms),
+            false => state.begin_restored_log(shared_through, header.taken_ms),
+        }
+        directory.add_state(group, last, &state.encode())?;
         lacking += lost;
         state_bytes += state.memory_bytes();
         is_splitting |= state.fences().is_splitting();
@@ -93,10 +92,7 @@ pub(crate) fn restore(
     if cluster.is_split && !is_splitting {
         return Err(BackupError::NoSplit);
     }
-    match reader.next()? {
-        Part::End => {}
-        _ => return Err(reader.misplaced().into()),
-    }
+    reader.end()?;
     let dir = directory.unfinished();
     SettingsMemory::create(&dir).map_err(|source| OfflineError::Disk { dir, source })?;
     let set_aside = directory.finish()?;
@@ -119,80 +115,4 @@ fn cluster_id(header: &pb::Header, cluster: &NewCluster) -> String {
         cluster.token
     );
     format!("{:032x}", xxh3_128(text.as_bytes()))
-}
-
-/// The restore of one group.
-struct GroupRestore<'a> {
-    group: GroupId,
-    /// The last entry in the backup.
-    last: u64,
-    /// The last entry that the old cluster is known to have had in this form.
-    shared_through: u64,
-    header: &'a pb::Header,
-    is_split: bool,
-}
-
-impl GroupRestore<'_> {
-    /// Restores the group from its parts. Returns the lost entries' count and the state.
-    fn restore(
-        self,
-        reader: &mut Reader<impl Read>,
-        directory: &mut NewDirectory,
-    ) -> Result<(u64, GroupState), BackupError> {
-        let group = self.group;
-        let invalid = |reason: String| BackupError::State { group, reason };
-        if self.last >= limits::COUNTER_MAX {
-            return Err(invalid(format!("the index {} is impossible", self.last)));
-        }
-        // Moving the state to the new cluster's log advances it by one entry.
-        let last = self.last + 1;
-        directory.begin_group(group, last)?;
-        let (bytes, mut part) = state(reader)?;
-        let mut state = GroupState::decode(&bytes).map_err(|e| invalid(e.to_string()))?;
-        drop(bytes);
-        if state.position().index != self.last {
-            return Err(invalid(
-                "the state's index does not match the backup header".to_owned(),
-            ));
-        }
-        let mut missing: BTreeSet<u64> = state.needed_entries().into_iter().collect();
-        let declared_missing = loop {
-            match part {
-                Part::Entries(entries) => {
-                    let entries = entries.entries.into_iter();
-                    let entries: Vec<_> = entries.map(|of| (of.index, of.command)).collect();
-                    for (index, _) in &entries {
-                        missing.remove(index);
-                    }
-                    directory.add_history(group, entries)?;
-                }
-                Part::GroupEnd(end) => break end.lacking,
-                _ => return Err(reader.misplaced().into()),
-            }
-            part = reader.next()?;
-        };
-        if missing.len() as u64 != declared_missing {
-            return Err(invalid("events are missing from the backup".to_owned()));
-        }
-        if !missing.is_empty() {
-            state.lose_entries(&missing);
-        }
-        match self.is_split {
-            true => state.begin_split_log(self.shared_through, self.header.taken_ms),
-            false => state.begin_restored_log(self.shared_through, self.header.taken_ms),
-        }
-        directory.add_state(group, last, &state.encode())?;
-        Ok((declared_missing, state))
-    }
-}
-
-/// Reads all consecutive state chunks, and returns them with the part that follows.
-fn state(reader: &mut Reader<impl Read>) -> Result<(Bytes, Part), BackupError> {
-    let mut state = BytesMut::new();
-    loop {
-        match reader.next()? {
-            Part::State(piece) => state.extend_from_slice(&piece),
-            other => return Ok((state.freeze(), other)),
-        }
-    }
 }

@@ -1,5 +1,5 @@
 //! Fuzzes backups that have valid checksums. A restore must fail and leave no data, or create a
-//! directory that can be read and backed up again.
+//! directory that can be read and backed up again. The verification must predict which.
 
 use std::path::Path;
 
@@ -126,7 +126,13 @@ fn fuzz_backup_check_and_restore() {
         }
         let checked = check(&file[..]).map(|header| describe(&header));
         let dir = tempfile::tempdir().unwrap();
-        if restore_into(dir.path(), &file).is_err() {
+        let (verified, restored) = (verify(&file[..]), restore_into(dir.path(), &file));
+        assert_eq!(
+            verified.is_ok(),
+            restored.is_ok(),
+            "{verified:?}, {restored:?}"
+        );
+        if restored.is_err() {
             assert!(Reserved::empty(dir.path()).is_ok(), "data is left over");
             return false;
         }

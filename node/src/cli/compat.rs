@@ -38,7 +38,12 @@ pub fn alerts() -> String {
 /// # Errors
 /// The backup failed. No partial file is left under the destination name.
 pub async fn backup(matches: &ArgMatches) -> Result<Option<String>, BackupCommandError> {
-    super::backup::run(&args(matches)).await
+    let outcome = super::backup::run(&args(matches)).await;
+    // Only `--keep` and the subcommands have other errors.
+    outcome.map_err(|error| match error.downcast() {
+        Ok(error) => *error,
+        Err(other) => BackupCommandError::File(std::io::Error::other(other).into()),
+    })
 }
 
 /// Runs `roomcast check` and returns the text to print.

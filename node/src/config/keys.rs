@@ -39,6 +39,9 @@ keys_table! {
          overloaded [default: the container's limit, or the machine's memory]";
     Node "disk-reserve-bytes" "BYTES" = "256MiB"
         "Minimum free space on the data disk. Below it, the node accepts no new writes";
+    Node "backup-max-age" "TIME"
+        "Raise an alert if the last good backup is older than this, for example 26h for daily \
+         backups [default: no alert]";
     Node "snapshot-every-entries" "N" = "100000"
         "Number of log entries after which a Raft group takes a snapshot. Snapshots above 1 MiB \
          in total also wait until the Raft log has grown by twice their size";

@@ -1,6 +1,7 @@
 //! The configuration of `roomcast serve`, and the rules that span several keys.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use roomcast_engine::wire::WireOptions;
 use roomcast_types::limits;
@@ -19,7 +20,7 @@ use super::observing::ObservingSection;
 use super::proxies::TrustedProxies;
 use super::raft::RaftSection;
 use super::rates::RatesSection;
-use super::reader::{Reader, bytes};
+use super::reader::{Reader, bytes, duration};
 use super::role::{self, Role};
 use super::sources::Sources;
 use super::tls::TlsSection;
@@ -39,6 +40,8 @@ pub(crate) struct NodeConfig {
     pub(crate) zone: Option<String>,
     /// In bytes. `None` means the limit of the container or machine.
     pub(crate) memory_limit: Option<u64>,
+    /// The age at which the last good backup is overdue.
+    pub(crate) backup_max_age: Option<Duration>,
     /// The room permissions of the built-in handler. The file is reloaded when it changes.
     pub(crate) policy_file: Option<PathBuf>,
     pub(crate) identity: NodeIdentity,
@@ -124,6 +127,7 @@ impl NodeConfig {
             is_strict: reader.value("strict", switch),
             zone: reader.optional("zone", zone),
             memory_limit: reader.optional("memory-limit", memory_limit),
+            backup_max_age: reader.optional("backup-max-age", backup_max_age),
             policy_file,
             identity: NodeIdentity::read(reader, role, listen.peer),
             listen,
@@ -206,6 +210,11 @@ fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
             Err((format!("`{text}` {problem}"), expected.to_owned()))
         }
     }
+}
+
+fn backup_max_age(text: &str) -> Result<Duration, Invalid> {
+    let year = Duration::from_secs(366 * 24 * 60 * 60);
+    duration(text, &(Duration::from_secs(1)..=year))
 }
 
 fn memory_limit(text: &str) -> Result<u64, Invalid> {

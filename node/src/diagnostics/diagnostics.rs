@@ -14,6 +14,7 @@ use roomcast_types::ids::{NodeId, SocketId};
 use roomcast_types::limits;
 use serde::Deserialize;
 
+use super::backups::{self, BackupWatch};
 use super::causes;
 use super::details::Evidence;
 use super::explain;
@@ -47,6 +48,7 @@ pub(crate) struct Diagnostics {
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
     history: Mutex<History>,
     gateways: Arc<GatewayWatch>,
+    backups: Arc<BackupWatch>,
     profile: Arc<Mutex<Profile>>,
     /// The last known profiles of the other nodes.
     others: Mutex<BTreeMap<NodeId, Profile>>,
@@ -78,6 +80,7 @@ impl Diagnostics {
             refresh: Late::new(),
             history: Mutex::default(),
             gateways: Arc::default(),
+            backups: Arc::default(),
             profile: Arc::new(Mutex::new(Profile {
                 node,
                 host: process::host_name(),
@@ -125,15 +128,30 @@ impl Diagnostics {
 
     /// Wraps the handler of requests from other nodes, to handle those of the diagnostics.
     pub(crate) fn responder(&self, next: impl ApiRequestHandler) -> Arc<dyn ApiRequestHandler> {
-        let watch = Arc::clone(&self.gateways);
         let own = Arc::clone(&self.profile);
         let next = profiles::Responder { own, next };
+        let watch = Arc::clone(&self.backups);
+        let next = backups::Responder { watch, next };
+        let watch = Arc::clone(&self.gateways);
         Arc::new(Responder { watch, next })
     }
 
-    /// Watches the gateways, and the access settings of all nodes, until the node stops.
-    pub(crate) async fn watch_gateways(self: Arc<Self>, cluster: Arc<Cluster>) {
-        tokio::join!(self.gateways.run(&cluster), self.compare_access(&cluster));
+    /// The time of the last good backup.
+    pub(crate) fn backups(&self) -> &BackupWatch {
+        &self.backups
+    }
+
+    /// Watches the gateways, the backups and the access settings of all nodes, until the node stops.
+    pub(crate) async fn watch_cluster(
+        self: Arc<Self>,
+        cluster: Arc<Cluster>,
+        backup_age_max: Option<Duration>,
+    ) {
+        tokio::join!(
+            self.gateways.run(&cluster),
+            self.backups.run(&cluster, backup_age_max),
+            self.compare_access(&cluster)
+        );
     }
 
     /// Only members compare, so that the requests grow linearly with the number of gateways.
@@ -206,6 +224,7 @@ impl Diagnostics {
         }
         if let Some(cluster) = self.cluster.get() {
             self.gateways.observe(cluster);
+            self.backups.sample(cluster);
         }
         Reading::of(&self.metrics.render(), Instant::now())
     }

@@ -15,6 +15,7 @@
 //! - `profiles`: compares the nodes' access settings, and collects their configuration warnings.
 //! - `hidden_events`: the events that a change of retention has hidden.
 //! - `gateways`: detects gateways that stopped responding.
+//! - `backups`: the time of the last good backup.
 //! - `explain`: explains what happened to a socket or an event.
 //! - `explanation`: the query and the response of `explain`.
 //! - `session_history`: the lifecycle records and rejections of a session.
@@ -46,6 +47,7 @@ mod details;
 mod problems;
 mod round_trips;
 
+mod backups;
 mod gateways;
 mod hidden_events;
 mod hosts;

@@ -158,6 +158,17 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        what: "the last good backup is older than backup-max-age, or none was made in that time",
+        help: "check the log of the job that makes the backups, and run it again",
+        see: "guides/disks.md#scheduled-backups",
+        minutes: 5,
+        ..rule(
+            "BackupOverdue",
+            "roomcast_backup_overdue",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
         what: "Prometheus cannot scrape any node",
         help: "start the nodes, or fix the network path from Prometheus to their API ports",
         see: "reference/alerts.md",

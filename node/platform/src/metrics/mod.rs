@@ -250,6 +250,10 @@ metrics_table! {
         "Always 1; the label holds the Roomcast version";
     Gauge ready() "roomcast_ready"
         "1 while this node accepts new clients, as reported by /readyz";
+    Gauge backup_age_seconds() "roomcast_backup_age_seconds"
+        "Age of the last good backup in seconds; NaN if none was recorded. Only members report it";
+    Gauge backup_overdue() "roomcast_backup_overdue"
+        "1 while the last good backup is older than backup-max-age. Only members report it";
     Gauge memory_bytes() "roomcast_memory_bytes"
         "Resident memory of this process, in bytes";
     Gauge memory_max_bytes() "roomcast_memory_max_bytes"

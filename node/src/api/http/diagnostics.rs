@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::Extensions;
-use axum::routing::{MethodRouter, get};
+use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router};
 use roomcast_platform::denials::{self, Denial};
 use roomcast_platform::edge::is_planted;
@@ -13,6 +13,7 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde::Serialize;
 
+use super::backups::{self, RECORD_BACKUP_PATH};
 use super::error::HttpError;
 use super::parameters::{Parameters, RawQuery};
 use super::route_list::all;
@@ -36,6 +37,7 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/slow", get(slow)),
         ("/v1/namespaces", get(namespaces)),
         ("/v1/explain", get(explain)),
+        (RECORD_BACKUP_PATH, post(backups::record)),
     ]
 }
 

@@ -12,6 +12,7 @@
 //! - `status`: the metrics and status routes.
 //! - `status_hosts`: adds host names to the status.
 //! - `admin`: the admin commands and backups.
+//! - `backups`: records the last good backup.
 //! - `settings`: previews and confirms changes of the cluster settings.
 //! - `diagnostics`: the routes for the console and `roomcast explain`.
 //! - `json`: the application operations.
@@ -27,6 +28,7 @@
 mod admin;
 mod admission;
 mod auth;
+pub(crate) mod backups;
 mod console;
 pub(crate) mod diagnostics;
 mod error;

@@ -68,6 +68,7 @@ pub(super) const RULES: &[Rule] = &[
     unary("/v1/preview-settings", Operate),
     unary("/v1/confirm-settings", Operate),
     stream("/v1/backup", Operate),
+    unary("/v1/record-backup", Operate),
     unary("/v1/publish", Publish).namespaced(),
     unary("/v1/publish-batch", Publish).namespaced(),
     unary("/v1/emit-with-ack", Publish)

@@ -4,9 +4,6 @@
 
 pub(super) mod wait;
 
-use std::fs::File;
-use std::io::{BufReader, Read};
-
 use roomcast_raft::offline::{Reserved, founders};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::{Entropy, NodeId};
@@ -28,6 +25,7 @@ const SETTINGS: [&str; 7] = [
     "advertise-peer",
 ];
 const WAIT: &str = "wait-unless-serving";
+const UNLESS_SERVING: &str = "unless-serving";
 const NEW_CLUSTER: &str = "new-cluster";
 /// The shortest `--new-cluster` value. It must be long enough never to be used twice by chance.
 const CLUSTER_TOKEN_LENGTH_MIN: usize = 16;
@@ -50,6 +48,15 @@ pub(super) struct Args {
         conflicts_with_all = ["from", NEW_CLUSTER]
     )]
     wait_unless_serving: Option<String>,
+    /// For a job that can be repeated: succeed without a restore if the data directory holds a
+    /// node's data, or if this address accepts connections
+    #[arg(
+        id = UNLESS_SERVING,
+        long = UNLESS_SERVING,
+        value_name = "HOST:PORT",
+        conflicts_with = WAIT
+    )]
+    unless_serving: Option<String>,
     /// Random text that identifies the new cluster. Use the same text on all nodes that are
     /// restored together, and never reuse it [default: generated and printed]
     #[arg(id = NEW_CLUSTER, long = NEW_CLUSTER, value_name = "WORD")]
@@ -65,13 +72,20 @@ pub(super) fn invalid_flag(flag: &str, problem: &str, expected: &str) -> Failure
     format!("flag --{flag} {problem}; expected: {expected}").into()
 }
 
+fn address(flag: &str, text: &str) -> Result<String, Failure> {
+    host_port(text).map_err(|(problem, expected)| invalid_flag(flag, &problem, &expected))
+}
+
 /// Returns the text to print. After an error, the data directory is unchanged.
 pub(super) fn run(args: &Args) -> Result<String, Failure> {
     let node = NodeIdentity::check(args.settings.sources())?;
     if let Some(service) = &args.wait_unless_serving {
-        let checked = host_port(service)
-            .map_err(|(problem, expected)| invalid_flag(WAIT, &problem, &expected));
-        return wait::for_data(&node.data_dir, &checked?);
+        return wait::for_data(&node.data_dir, &address(WAIT, service)?);
+    }
+    if let Some(service) = &args.unless_serving
+        && let Some(reason) = wait::needless(&node.data_dir, &address(UNLESS_SERVING, service)?)?
+    {
+        return Ok(format!("{reason}; nothing was restored"));
     }
     let token = args.new_cluster.as_ref();
     if token.is_some_and(|token| token.len() < CLUSTER_TOKEN_LENGTH_MIN) {
@@ -86,12 +100,9 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         is_split: args.split,
     };
     let from = args.from.as_ref().expect("clap requires this flag");
-    let file: Box<dyn Read> = match from.as_str() {
-        "-" => Box::new(std::io::stdin()),
-        path => Box::new(File::open(path).map_err(|error| format!("{path}: {error}"))?),
-    };
+    let file = super::backup::open(from.as_ref())?;
     let directory = Reserved::empty(&node.data_dir).map_err(BackupError::from)?;
-    let restored = backup::restore(BufReader::new(file), directory, &new_cluster);
+    let restored = backup::restore(file, directory, &new_cluster);
     let restored = restored.map_err(|error| match error {
         BackupError::File(error) => format!("{from}: {error}; nothing was restored").into(),
         other => Failure::from(other),

@@ -31,7 +31,7 @@ pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
              {service}"
         );
         loop {
-            if let Ok(Ok(_)) = timeout(STEP, TcpStream::connect(service)).await {
+            if is_serving(service).await {
                 return Ok(format!(
                     "a cluster is running at {service}; this node will join it"
                 ));
@@ -45,6 +45,20 @@ pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
             }
         }
     })
+}
+
+/// Returns the reason why `dir` needs no restore, if there is one. A running node locks its
+/// directory, so the presence of its identity decides.
+pub(super) fn needless(dir: &Path, service: &str) -> Result<Option<String>, Failure> {
+    if dir.join(IDENTITY_FILE).exists() {
+        return Ok(Some(format!("{} already holds data", dir.display())));
+    }
+    let is_serving = until_signal(async { Ok(is_serving(service).await) })?;
+    Ok(is_serving.then(|| format!("a cluster is running at {service}")))
+}
+
+async fn is_serving(service: &str) -> bool {
+    matches!(timeout(STEP, TcpStream::connect(service)).await, Ok(Ok(_)))
 }
 
 /// Waits for SIGINT or SIGTERM.
@@ -68,7 +82,7 @@ fn has_data(dir: &Path) -> Result<bool, OfflineError> {
 }
 
 /// A signal is a failure: after a success, Kubernetes would start the node.
-fn until_signal(work: impl Future<Output = Result<String, Failure>>) -> Result<String, Failure> {
+fn until_signal<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build()?;
     let outcome = runtime.block_on(async {

@@ -7,6 +7,7 @@ node-id | one | `one` is not a valid integer => 1 to
 data-dir |  | is empty => a directory
 data-dir | Cargo.toml/x | `Cargo.toml` is not a directory =>
 memory-limit | 100MiB | `100MiB` is out of range => 128MiB to
+backup-max-age | 367d | `367d` is out of range => 1s to 366d
 disk-reserve-bytes | much | `much` is not a valid size =>
 snapshot-every-entries | 10 | `10` is out of range => 100 to
 transfer-bytes-per-second | 100KiB | `100KiB` is out of range => 1MiB to
@@ -160,6 +161,7 @@ role core
 advertise-peer c.example:1
 zone west
 memory-limit 1GiB
+backup-max-age 26h
 mode development
 strict on
 api-token-file @/secret

@@ -96,6 +96,7 @@ fn request_schemas() -> Map<String, Value> {
     generator.subschema_for::<requests::LiftRevocation>();
     generator.subschema_for::<requests::DeleteEvent>();
     generator.subschema_for::<requests::RenewTokens>();
+    generator.subschema_for::<crate::api::http::backups::RecordBackup>();
     generator.subschema_for::<fences::SelectNamespaces>();
     generator.subschema_for::<fences::OpenNamespaces>();
     generator.subschema_for::<fences::ReleaseSplit>();

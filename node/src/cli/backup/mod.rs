@@ -1,0 +1,194 @@
+//! `roomcast backup`: writes and verifies backups, and tells the cluster about a good one.
+//!
+//! - `download`: receives a backup, and writes it to its destination.
+
+mod download;
+
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::num::NonZeroU32;
+use std::path::{Path, PathBuf};
+
+use download::Target;
+use roomcast_platform::printable;
+use roomcast_proto::backup::Header;
+use roomcast_types::units::show_mebibytes;
+use serde_json::json;
+
+use super::Failure;
+use super::api_client::ApiClient;
+use super::error::OperatorError;
+use super::restore::invalid_flag;
+use crate::api::http::backups::{RECORD_BACKUP_PATH, RecordBackup};
+use crate::app::memory_of;
+use crate::backup::{self, FileError, Verified, folder};
+use crate::config::Role;
+
+/// Write a backup of the whole cluster to a file, or verify such a file
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    command: Option<Command>,
+    #[command(flatten)]
+    client: ApiClient,
+    /// Destination of the backup: a file, a directory, or - for standard output
+    #[arg(long, value_name = "FILE", required = true)]
+    to: Option<String>,
+    /// For a directory: verify the new backup, then delete all but the newest N that this flag has
+    /// written there for the same cluster
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroU32>,
+    /// Do not record the file as the cluster's last good backup, because it has yet to be uploaded
+    #[arg(long)]
+    no_record: bool,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Check that this version can restore a backup, without contacting a node
+    Verify {
+        /// The backup, or - for standard input
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// Verify a backup, and record it as the cluster's last good one
+    Record {
+        #[command(flatten)]
+        client: ApiClient,
+        /// The backup, or a directory of --keep for its newest backup
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+/// Why `roomcast backup` failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupCommandError {
+    /// The node is unreachable or rejected the request.
+    #[error(transparent)]
+    Node(#[from] OperatorError),
+    /// The downloaded backup is incomplete or invalid.
+    #[error("no backup was written: {0}")]
+    File(#[from] FileError),
+    /// The file cannot be written.
+    #[error("{path}: {source}")]
+    Write {
+        /// The destination file.
+        path: String,
+        /// The I/O error.
+        source: io::Error,
+    },
+}
+
+/// Returns the text to print, or `None` if the backup went to standard output.
+pub(super) async fn run(args: &Args) -> Result<Option<String>, Failure> {
+    match &args.command {
+        None => {
+            let target = target(args)?;
+            Ok(write(args, target).await?)
+        }
+        Some(Command::Verify { file }) => Ok(Some(report(file, &verify(file)?))),
+        Some(Command::Record { client, file }) => {
+            let file = newest_if_folder(file)?;
+            let header = verify(&file)?.header;
+            record(client, &header).await?;
+            let contents = backup::describe(&header);
+            Ok(Some(format!("{}: recorded {contents}", file.display())))
+        }
+    }
+}
+
+fn target(args: &Args) -> Result<Target, Failure> {
+    let to = args.to.as_deref().expect("clap requires this flag");
+    match args.keep {
+        None => Ok(Target::of(to)),
+        Some(keep) if Path::new(to).is_dir() => Ok(Target::Folder {
+            folder: PathBuf::from(to),
+            keep,
+            source: args.client.address(),
+        }),
+        Some(_) => {
+            let expected = "an existing directory, because --keep is set";
+            Err(invalid_flag("to", "is not a directory", expected))
+        }
+    }
+}
+
+async fn write(args: &Args, target: Target) -> Result<Option<String>, BackupCommandError> {
+    let written = download::to(args.client.backup().await?, target).await?;
+    let contents = backup::describe(&written.header);
+    // Only the reader of standard output knows whether the backup has arrived.
+    let Some(path) = written.path else {
+        eprintln!("{contents}");
+        return Ok(None);
+    };
+    if !args.no_record {
+        match record(&args.client, &written.header).await {
+            // Versions before 0.4.0 keep no record.
+            Ok(()) | Err(OperatorError::Refused { status: 404, .. }) => {}
+            Err(error) => eprintln!(
+                "warning: the backup is complete, but the cluster has not recorded it: {}",
+                printable::lines(&error.to_string())
+            ),
+        }
+    }
+    let remark = written.remark;
+    Ok(Some(format!("{}: {contents}{remark}", path.display())))
+}
+
+async fn record(client: &ApiClient, header: &Header) -> Result<(), OperatorError> {
+    let body = json!(RecordBackup {
+        cluster_id: header.cluster_id.clone(),
+        taken_ms: header.taken_ms,
+    });
+    client.post(RECORD_BACKUP_PATH, &body).await.map(drop)
+}
+
+/// Opens a backup file, or standard input for `-`.
+pub(super) fn open(path: &Path) -> Result<impl Read + use<>, Failure> {
+    let file: Box<dyn Read> = match path == Path::new("-") {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(path).map_err(|error| naming(path, &error))?),
+    };
+    Ok(BufReader::new(file))
+}
+
+fn verify(path: &Path) -> Result<Verified, Failure> {
+    backup::verify(open(path)?).map_err(|error| naming(path, &error))
+}
+
+fn newest_if_folder(path: &Path) -> Result<PathBuf, Failure> {
+    if !path.is_dir() {
+        return Ok(path.to_owned());
+    }
+    let backups = folder::list(path).map_err(|error| naming(path, &error))?;
+    let none = || naming(path, &"the directory has no backup that --keep has written");
+    backups.into_iter().next().ok_or_else(none)
+}
+
+fn naming(path: &Path, error: &dyn std::fmt::Display) -> Failure {
+    format!("{}: {error}", path.display()).into()
+}
+
+fn report(path: &Path, verified: &Verified) -> String {
+    let Verified {
+        header,
+        lacking,
+        state_bytes,
+    } = verified;
+    let memory = memory_of(Role::All, 0, false);
+    let mut text = format!(
+        "{} can be restored: {}\nits state takes {}, which needs a memory limit of at least {}",
+        path.display(),
+        backup::describe(header),
+        show_mebibytes(*state_bytes),
+        show_mebibytes(memory.limit_for_state(*state_bytes)),
+    );
+    if *lacking > 0 {
+        text.push_str(&format!(
+            "\nthe events of {lacking} log entries were already lost when it was taken"
+        ));
+    }
+    text
+}
