@@ -18,6 +18,7 @@
 //! # }
 //! ```
 //!
+//! - `alerts`: compares the critical alerts with what clients experience.
 //! - `authority`: a certificate authority.
 //! - `backend`: a gRPC backend.
 //! - `chaos`: random fault injection.
@@ -58,6 +59,7 @@
 //!
 //! The raw connection, the TCP proxy and the wait function are in `roomcast-testkit`.
 
+pub mod alerts;
 pub mod authority;
 pub mod backend;
 pub mod chaos;

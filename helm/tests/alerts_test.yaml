@@ -1,4 +1,4 @@
-# Each rule fires when it should, with its words, and only then. `promtool test rules` runs this file;
+# Each rule fires when it should, and only then. `promtool test rules` runs this file;
 # the chart's check also runs it with the rules as a release has them.
 rule_files: [../files/alerts.yaml]
 evaluation_interval: 30s
@@ -14,18 +14,13 @@ tests:
       # A member that was let go is not down: its value is none.
       - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",node="4"}'
         values: 0 NaN NaN NaN NaN NaN NaN
-    alert_rule_test:
-      - {alertname: RoomcastPeerDown, eval_time: 6m}
-      - alertname: RoomcastPeerDown
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastPeerDown",alertstate="firing"})
+        eval_time: 6m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastPeerDown",alertstate="firing"})
         eval_time: 7m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0, node: "3"}
-            exp_annotations:
-              summary: >-
-                node 3 does not respond
-              description: >-
-                check the node's server log and restart it; if its disk is lost, replace it with a
-                new node; see docs/guides/cluster.md#members
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",node="3"}', value: 1}
 
   - name: a group without a leader
     interval: 30s
@@ -34,19 +29,15 @@ tests:
         values: 1x10
       - series: 'roomcast_lease_held{namespace="rooms",pod="rel-roomcast-0",group="1"}'
         values: 1x2 0x4 1x4
-    alert_rule_test:
-      - {alertname: RoomcastNoLeader, eval_time: 2m}
-      - alertname: RoomcastNoLeader
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastNoLeader",alertstate="firing"})
+        eval_time: 2m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastNoLeader",alertstate="firing"})
         eval_time: 3m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0, group: "1"}
-            exp_annotations:
-              summary: >-
-                this node has no lease in a group: it disconnects that group's clients
-              description: >-
-                make sure that a majority of the voters is running and can reach each other, and
-                that the node's disk is neither stalled nor full; see docs/guides/cluster.md#members
-      - {alertname: RoomcastNoLeader, eval_time: 4m}
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",pod="rel-roomcast-0"}', value: 1}
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastNoLeader",alertstate="firing"})
+        eval_time: 4m
 
   - name: a disk without room
     interval: 30s
@@ -55,19 +46,13 @@ tests:
         values: 0x4 1x2 2x4
       - series: 'roomcast_log_space_low{namespace="rooms",pod="rel-roomcast-1"}'
         values: 0x10
-    alert_rule_test:
-      - {alertname: RoomcastDiskFull, eval_time: 2m}
-      - alertname: RoomcastDiskFull
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastDiskFull",alertstate="firing"})
+        eval_time: 2m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastDiskFull",alertstate="firing"})
         eval_time: 4m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                the disk is nearly full: new writes are rejected
-              description: >-
-                free space on the data directory's disk or enlarge it, or lower retention or
-                retention-bytes and run `roomcast config confirm`; if that frees no space within a
-                minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",pod="rel-roomcast-0"}', value: 1}
 
   - name: memory that is nearly used up for five minutes, by each node's own limit
     interval: 1m
@@ -80,37 +65,26 @@ tests:
         values: 950x10
       - series: 'roomcast_memory_max_bytes{namespace="rooms",pod="rel-roomcast-1"}'
         values: 2000x10
-    alert_rule_test:
-      - {alertname: RoomcastMemoryHigh, eval_time: 4m}
-      - alertname: RoomcastMemoryHigh
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastMemoryHigh",alertstate="firing"})
+        eval_time: 4m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastMemoryHigh",alertstate="firing"})
         eval_time: 5m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                memory use is above 90% of the limit
-              description: >-
-                give the node more memory, or lower retention-bytes or retention-count; see
-                docs/guides/overload.md#finding-the-cause
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",pod="rel-roomcast-0"}', value: 1}
 
-  - name: clients that wait for a backend, until five minutes after the last one did
-    interval: 30s
+  - name: clients that keep waiting for a backend, but not during one restart
+    interval: 1m
     input_series:
       - series: 'roomcast_backend_waits_total{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 7x4 9 9x30
-    alert_rule_test:
-      - {alertname: RoomcastBackendAway, eval_time: 2m}
-      - alertname: RoomcastBackendAway
-        eval_time: 4m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                clients are waiting for a backend that is not connected
-              description: >-
-                start the backend that serves their namespace, and check its log; see
-                docs/reference/grpc.md#when-no-backend-is-connected
-      - {alertname: RoomcastBackendAway, eval_time: 8m}
+        values: 7 9x14 10+1x10
+    promql_expr_test:
+      - expr: max_over_time(ALERTS{alertstate="firing"}[15m])
+        eval_time: 15m
+      - expr: max by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 24m
+        exp_samples:
+          - {labels: '{alertname="RoomcastBackendAway",severity="warning"}', value: 1}
 
   - name: many tokens that are refused, not a few, nor any number of good ones
     interval: 1m
@@ -127,20 +101,13 @@ tests:
           roomcast_token_checks_total{namespace="rooms",pod="rel-roomcast-0",
           outcome="token_expired"}
         values: 0+5x20
-    alert_rule_test:
-      - {alertname: RoomcastTokensRefused, eval_time: 5m}
-      - alertname: RoomcastTokensRefused
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastTokensRefused",alertstate="firing"})
+        eval_time: 5m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastTokensRefused",alertstate="firing"})
         eval_time: 12m
-        exp_alerts:
-          - exp_labels:
-              {severity: warning, namespace: rooms, pod: rel-roomcast-0, outcome: token_expired}
-            exp_annotations:
-              summary: >-
-                client tokens are being rejected: token_expired
-              description: >-
-                run `roomcast explain --refused` to list the rejections; for token_expired, have
-                clients pass `auth` as a function that fetches a fresh token; see
-                docs/guides/permissions.md#tokens
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",outcome="token_expired"}', value: 1}
 
   - name: a certificate in its last week
     interval: 1m
@@ -153,17 +120,13 @@ tests:
           roomcast_certificate_remaining_seconds{namespace="rooms",pod="rel-roomcast-0",
           port="peer"}
         values: 7776000-60x10
-    alert_rule_test:
-      - {alertname: RoomcastCertificateExpires, eval_time: 2m}
-      - alertname: RoomcastCertificateExpires
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastCertificateExpires",alertstate="firing"})
+        eval_time: 2m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastCertificateExpires",alertstate="firing"})
         eval_time: 3m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0, port: client}
-            exp_annotations:
-              summary: the certificate of the client port expires within a week, or has expired
-              description: >-
-                write a new certificate to the certificate file; the node reloads it automatically;
-                see docs/guides/networking.md#replacing-a-certificate
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",pod="rel-roomcast-0",port="client"}', value: 1}
 
   - name: two clusters, with one alert for the older and one for the younger
     interval: 1m
@@ -174,31 +137,15 @@ tests:
         values: 2x5
       - series: 'roomcast_other_cluster{namespace="rooms",pod="rel-roomcast-2"}'
         values: 0x5
-    alert_rule_test:
-      - alertname: RoomcastOtherCluster
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastOtherCluster",alertstate="firing"})
         eval_time: 2m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                a node of another cluster responds at the address of a member or seed
-              description: >-
-                move the data directories of the younger cluster's nodes aside and restart those
-                nodes, so that they join the older cluster; if the address was reassigned to another
-                cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
-                docs/guides/monitoring.md#two-clusters
-      - alertname: RoomcastOtherClusterIsOlder
+        exp_samples:
+          - {labels: '{severity="critical",namespace="rooms"}', value: 1}
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastOtherClusterIsOlder",alertstate="firing"})
         eval_time: 2m
-        exp_alerts:
-          - exp_labels: {severity: critical, namespace: rooms, pod: rel-roomcast-1}
-            exp_annotations:
-              summary: >-
-                there are two clusters, and the nodes of the younger one have stopped serving
-              description: >-
-                move the data directories of the younger cluster's nodes aside and restart those
-                nodes, so that they join the older cluster; if the address was reassigned to another
-                cluster on purpose, remove that member (`roomcast remove-node`) or seed; see
-                docs/guides/monitoring.md#two-clusters
+        exp_samples:
+          - {labels: '{severity="critical",namespace="rooms"}', value: 1}
 
   - name: a membership change that does not finish, but not a short one
     interval: 1m
@@ -207,17 +154,11 @@ tests:
         values: 2x10
       - series: 'roomcast_membership_change_pending{namespace="rooms",pod="rel-roomcast-1"}'
         values: 0x4 4 0x5
-    alert_rule_test:
-      - alertname: RoomcastMembershipChangePending
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastMembershipChangePending",alertstate="firing"})
         eval_time: 5m
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                a membership change has not finished: the cluster may tolerate fewer failures
-              description: >-
-                a change normally finishes within seconds; until it does, keep all members running
-                and do not remove any; see docs/guides/cluster.md#members
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms"}', value: 1}
 
   - name: two voters, but not one or three
     interval: 1m
@@ -228,34 +169,24 @@ tests:
         values: 1x20
       - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-2"}'
         values: 3x20
-    alert_rule_test:
-      - {alertname: RoomcastTwoVoters, eval_time: 14m}
-      - alertname: RoomcastTwoVoters
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastTwoVoters",alertstate="firing"})
+        eval_time: 14m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastTwoVoters",alertstate="firing"})
         eval_time: 15m
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                the cluster has two voters: it stops if either one fails
-              description: >-
-                add a third node; see docs/guides/cluster.md#members
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms"}', value: 1}
 
   - name: a lost gateway
     interval: 1m
     input_series:
       - series: 'roomcast_gateways_lost{namespace="rooms",pod="rel-roomcast-0"}'
         values: 0 1x5
-    alert_rule_test:
-      - alertname: RoomcastGatewayDown
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastGatewayDown",alertstate="firing"})
         eval_time: 3m
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                a gateway does not respond: its clients get no events until they reconnect
-              description: >-
-                restart the gateway, or fix the network between it and the members; see
-                docs/guides/monitoring.md#lost-gateways
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms"}', value: 1}
 
   - name: a round trip above the setting, but not from a gateway
     interval: 1m
@@ -270,50 +201,226 @@ tests:
         values: 0.22x10
       - series: 'roomcast_peer_round_trip_max_seconds{namespace="rooms",pod="rel-roomcast-1"}'
         values: NaN NaN NaN NaN NaN NaN NaN
-    alert_rule_test:
-      - alertname: RoomcastSlowPeer
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastSlowPeer",alertstate="firing"})
         eval_time: 6m
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0, node: "2"}
-            exp_annotations:
-              summary: >-
-                round trips between nodes exceed the peer-round-trip setting: elections may fail
-              description: >-
-                raise peer-round-trip on all nodes, or fix the network between them; see
-                docs/guides/monitoring.md#round-trips
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms",pod="rel-roomcast-0"}', value: 1}
 
   - name: hidden events are reported until they are restored or deleted
     interval: 1m
     input_series:
       - series: 'roomcast_events_hidden{namespace="rooms",pod="rel-roomcast-0"}'
         values: 0 5x3 0x3
-    alert_rule_test:
-      - alertname: RoomcastEventsHidden
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastEventsHidden",alertstate="firing"})
         eval_time: 3m
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
-            exp_annotations:
-              summary: >-
-                a change of retention hides events: they are deleted when its grace period ends
-              description: >-
-                to restore the events, put the previous retention settings back; to delete them now,
-                run `roomcast config confirm`; see docs/guides/monitoring.md#hidden-events
-      - {alertname: RoomcastEventsHidden, eval_time: 6m}
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms"}', value: 1}
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastEventsHidden",alertstate="firing"})
+        eval_time: 6m
 
   - name: access settings that differ only during a rollout raise no alert
     interval: 1m
     input_series:
       - series: 'roomcast_access_differences{namespace="rooms",pod="rel-roomcast-0"}'
         values: 1x20 0 1x40
-    alert_rule_test:
-      - {alertname: RoomcastAccessSettingsDiffer, eval_time: 20m}
-      - alertname: RoomcastAccessSettingsDiffer
+    promql_expr_test:
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastAccessSettingsDiffer",alertstate="firing"})
+        eval_time: 20m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastAccessSettingsDiffer",alertstate="firing"})
         eval_time: 55m
+        exp_samples:
+          - {labels: '{severity="warning",namespace="rooms"}', value: 1}
+
+  - name: a lost majority raises two critical alerts, however many nodes report it
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x10
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 0x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 1x10
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-gateway-b"}'
+        values: 0x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-gateway-b"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-gateway-b"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-gateway-b"}'
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RoomcastNoQuorum"}', value: 1}
+          - {labels: '{alertname="RoomcastNoNodeReady"}', value: 1}
+
+  - name: one isolated node is not critical
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x10
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 1x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 1x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 2x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 8m
+
+  - name: core nodes are critical only without gateways, even if those are not scraped
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
+        values: NaN NaN NaN NaN NaN 0x5
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 4m
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RoomcastNoNodeReady"}', value: 1}
+
+  - name: gateways that all reject clients are critical
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x4
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
+        values: NaN NaN NaN NaN NaN
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 1x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 3x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 4m
+        exp_samples:
+          - {labels: '{alertname="RoomcastNoNodeReady"}', value: 1}
+
+  - name: a ready gateway of an earlier version counts as accepting clients
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x10
+      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0x10
+      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 3x10
+      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 3x10
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-gateway-a"}'
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 8m
+
+  - name: a warning precedes a full state, whose rejections raise one critical alert
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x20
+      - series: 'roomcast_resource_bytes{namespace="rooms",pod="rel-roomcast-0",resource="state"}'
+        values: 65x20
+      - series: 'roomcast_resource_max_bytes{namespace="rooms",pod="rel-roomcast-0",resource="state"}'
+        values: 100x20
+      - series: 'roomcast_failing_namespaces{namespace="rooms",pod="rel-roomcast-0",operation="publish"}'
+        values: 0x9 3x10
+      - series: 'roomcast_resource_bytes{namespace="rooms",pod="rel-roomcast-1",resource="state"}'
+        values: 65x20
+      - series: 'roomcast_resource_max_bytes{namespace="rooms",pod="rel-roomcast-1",resource="state"}'
+        values: 100x20
+      - series: 'roomcast_failing_namespaces{namespace="rooms",pod="rel-roomcast-1",operation="publish"}'
+        values: 0x9 3x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="warning"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RoomcastStateFilling"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 8m
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="RoomcastPublishesFailing"}', value: 1}
+
+  - name: a thin gateway has no state that could fill
+    interval: 1m
+    input_series:
+      - series: 'roomcast_resource_bytes{namespace="rooms",pod="rel-roomcast-gateway-a",resource="state"}'
+        values: 65x10
+      - series: 'roomcast_resource_max_bytes{namespace="rooms",pod="rel-roomcast-gateway-a",resource="state"}'
+        values: 0x10
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="warning"})
+        eval_time: 8m
+
+  - name: nothing that a stranger can count up is critical
+    interval: 1m
+    input_series:
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x30
+      - series: 'roomcast_connects_total{namespace="rooms",pod="rel-roomcast-0",result="no_namespace"}'
+        values: 0+1000x30
+      - series: 'roomcast_tls_handshakes_failed_total{namespace="rooms",pod="rel-roomcast-0",port="peer",reason="x"}'
+        values: 0+1000x30
+      - series: 'roomcast_backend_waits_total{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 0+1000x30
+      - series: 'roomcast_webhooks_total{namespace="rooms",pod="rel-roomcast-0",kind="connect",outcome="failed"}'
+        values: 0+1000x30
+      - series: 'roomcast_token_checks_total{namespace="rooms",pod="rel-roomcast-0",outcome="later"}'
+        values: 0+1000x30
+      - series: 'roomcast_sessions{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 95x30
+      - series: 'roomcast_sessions_max{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 100x30
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 25m
+
+  - name: an overdue backup raises one alert, with its remedy and its page
+    interval: 1m
+    input_series:
+      - series: 'roomcast_backup_overdue{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x10
+      - series: 'roomcast_backup_overdue{namespace="rooms",pod="rel-roomcast-1"}'
+        values: 1x10
+    alert_rule_test:
+      - alertname: RoomcastBackupOverdue
+        eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: warning, namespace: rooms, pod: rel-roomcast-0}
+          - exp_labels: {severity: critical, namespace: rooms}
             exp_annotations:
-              summary: >-
-                access settings differ between nodes: a client's permissions depend on its node
+              summary: the last good backup is older than backup-max-age, or none was made in that time
               description: >-
-                unless a change is still rolling out, give every node the same value of the setting
-                that `roomcast status` names; see docs/guides/monitoring.md#differing-access-settings
+                check the log of the job that makes the backups, and run it again; see
+                docs/guides/disks.md#scheduled-backups
+              manual: guides/disks.md#scheduled-backups

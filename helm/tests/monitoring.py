@@ -16,7 +16,7 @@ from objects import Doc, of_kind
 TESTS = Path(__file__).parent
 METRICS = TESTS.parent.parent / "docs" / "reference" / "metrics.md"
 # What Prometheus adds to every series.
-ADDED = {"job", "instance", "namespace", "pod", "le"}
+ADDED = {"cluster", "job", "instance", "namespace", "pod", "le"}
 
 
 def check_monitoring(docs: list[Doc]) -> list[str]:

@@ -37,11 +37,13 @@
 //! - `page`: the files of the production guide.
 //! - `presence`: a room's members, from presence diffs.
 //! - `user`: a client with tokens, metadata and presence.
+//! - `visitor`: short visits of users and strangers.
 
 mod checks;
 mod page;
 mod presence;
 mod user;
+mod visitor;
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -55,6 +57,7 @@ use serde_json::{Value, json};
 use self::page::Page;
 pub use self::presence::MemberList;
 pub use self::user::{Login, Observed, User};
+pub use self::visitor::Visitor;
 use crate::authority::Authority;
 use crate::cluster::{Cluster, ClusterSpec, temporary_folder};
 use crate::credentials::Credentials;

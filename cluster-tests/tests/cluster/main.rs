@@ -6,6 +6,7 @@
 
 mod access;
 mod acknowledge;
+mod alerts;
 mod api_fuzz;
 mod api_operations;
 mod api_refusals;
@@ -13,6 +14,7 @@ mod api_tokens;
 mod archives;
 mod backend;
 mod backup;
+mod backup_schedule;
 mod broadcast;
 mod cell_split;
 mod check_command;

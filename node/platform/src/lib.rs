@@ -16,6 +16,7 @@
 //! - `metrics`: the table of all metrics.
 //! - `opaque`: a shared pointer that shortens compile times.
 //! - `os`: what only Linux has, with fallbacks for other Unix systems.
+//! - `outages`: detects that clients cannot be served.
 //! - `printable`: escapes untrusted text for terminals and the server log.
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
@@ -45,6 +46,7 @@ pub mod memory;
 pub mod metrics;
 pub mod opaque;
 pub mod os;
+pub mod outages;
 pub mod printable;
 pub mod process;
 pub mod rates;

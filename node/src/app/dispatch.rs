@@ -22,6 +22,10 @@ struct Dispatcher {
 }
 
 impl Callbacks for Dispatcher {
+    fn is_expected(&self, namespace: &str) -> bool {
+        self.backends.knows(namespace)
+    }
+
     fn admit<'a>(
         &'a self,
         attempt: &'a ConnectAttempt<'a>,

@@ -246,6 +246,7 @@ impl ClientSide {
             engine,
             metrics,
             config.raft.peer_round_trip,
+            node.serves_clients,
         );
         self.tasks
             .spawn(self.tasks.token().run_until_cancelled_owned(report));
@@ -265,6 +266,7 @@ struct Node {
     metrics: Metrics,
     backends: BackendDoor,
     tls: PortTls,
+    serves_clients: bool,
     /// Cancelled when a graceful shutdown begins.
     draining: CancellationToken,
 }
@@ -307,6 +309,7 @@ impl Node {
             metrics,
             backends,
             tls,
+            serves_clients: config.role != Role::Core,
             draining: CancellationToken::new(),
         }
     }
@@ -314,9 +317,10 @@ impl Node {
     /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
     fn joined_cluster(&self, cluster: &Arc<Cluster>, clients: &ClientAccess) {
         self.handle.cluster_started(cluster);
-        let sampled = Arc::clone(cluster);
-        self.diagnostics
-            .unlock(cluster, move || sampler::sample_health(&sampled));
+        let (sampled, serves_clients) = (Arc::clone(cluster), self.serves_clients);
+        self.diagnostics.unlock(cluster, move || {
+            sampler::sample_health(&sampled, serves_clients)
+        });
         let forwarded = provider_keys::Responder {
             tokens: clients.tokens.clone(),
             next: ForwardedRequests(api_port::services(self).for_forwarded()),

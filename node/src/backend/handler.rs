@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures_util::future::OptionFuture;
 use roomcast_engine::{CloseReason, SessionHandle};
 use roomcast_platform::logging::LogThrottle;
+use roomcast_platform::outages::{Activity, Affects};
 use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use roomcast_types::limits;
@@ -19,7 +20,7 @@ use super::binding::{BindError, LockedSocket, TrackedSocket, wait_for_backend, w
 use super::call::{CallError, DeferredAck, call_backend, call_deferrable};
 use super::convert;
 use super::executor::Executor;
-use super::hub::Hub;
+use super::hub::{Hub, NO_BACKEND};
 use super::registry::{Backend, Binding, NotServed};
 use crate::api::messages;
 use crate::config::Policy;
@@ -102,13 +103,17 @@ impl BackendHandler {
                     // If a backend serves the namespace, it would get a socket that it did not
                     // admit.
                     Policy::Builtin if !hub.registry.serves(namespace) => return Ok(None),
-                    Policy::Refuse => return Err(reject_without_backend(namespace).into()),
+                    Policy::Refuse => {
+                        hub.report_unserved(namespace);
+                        return Err(reject_without_backend(namespace).into());
+                    }
                     Policy::Wait | Policy::Builtin => {
                         let deadline = Instant::now() + hub.config.wait;
                         wait_for_backend(hub, namespace, deadline, || {
                             hub.registry.for_connect(namespace, socket, &[]).is_ok()
                         })
-                        .await?;
+                        .await
+                        .inspect_err(|_| hub.report_unserved(namespace))?;
                         continue;
                     }
                 },
@@ -225,7 +230,7 @@ impl LockedSocket<'_> {
                     return Routed::ToBuiltin(ack);
                 }
                 Err(BindError::NotServed) => {
-                    break Refusal::new(Code::Unavailable, "no backend is connected");
+                    break Refusal::new(Code::Unavailable, NO_BACKEND);
                 }
                 Err(BindError::Overloaded) => break call_refusal(CallError::Overloaded),
                 Err(BindError::Ended) => return Routed::Handled,
@@ -273,8 +278,12 @@ impl LockedSocket<'_> {
                 let message = format!("this namespace has no handler for the event {name:?}");
                 break Refusal::new(Code::UnknownEvent, message);
             }
+            socket
+                .outages()
+                .succeeded(Activity::Call, socket.namespace());
             return Routed::Handled;
         };
+        report_failed_call(socket, refusal.code);
         // A silent backend's client gets no acknowledgement and runs into its own timeout.
         if !retries_by_reconnect(socket, event, &refusal) && !self.state.is_silent() {
             reject(ack, &refusal);
@@ -457,6 +466,22 @@ fn invalid_admission(binding: &Binding) -> Unadmitted {
     Unadmitted::Later
 }
 
+/// Reports that a client's event has not been handled, for the detection of outages.
+fn report_failed_call(socket: &Socket, code: Code) {
+    let (affects, reason) = match code {
+        _ if code.is_deliberate() => return,
+        Code::Unavailable => (Affects::Everyone, NO_BACKEND),
+        // The client's own event may be the cause.
+        _ => (
+            Affects::User(socket.user()),
+            "the backend does not respond in time",
+        ),
+    };
+    socket
+        .outages()
+        .failed(Activity::Call, socket.namespace(), affects, reason);
+}
+
 fn reject_without_backend(namespace: &str) -> Rejection {
     REJECTED.count(namespace, |namespace, count| {
         tracing::warn!(
@@ -465,5 +490,5 @@ fn reject_without_backend(namespace: &str) -> Rejection {
             "clients rejected: no backend is connected; see --backend-policies"
         );
     });
-    Rejection::new("no backend is connected").with_data(json!({ "code": "unavailable" }))
+    Rejection::new(NO_BACKEND).with_data(json!({ "code": "unavailable" }))
 }

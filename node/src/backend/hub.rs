@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use roomcast_cluster::Cluster;
 use roomcast_platform::metrics;
+use roomcast_platform::outages::{Activity, Affects};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_proto::api::Route;
 use roomcast_types::ids::NodeId;
@@ -22,6 +23,9 @@ use super::registry::{Backend, Registry};
 use crate::config::{BackendsSection, Policy};
 use crate::pubsub::Presence;
 use crate::socketio::SharedHandler;
+
+/// The error for a client whose namespace needs a backend.
+pub(super) const NO_BACKEND: &str = "no backend is connected";
 
 /// The settings for [`super::Backends::start_with_policy`].
 pub(crate) struct HubSettings {
@@ -137,6 +141,21 @@ impl Hub {
         (self.is_listed)(namespace)
             || self.registry.has_seen(namespace)
             || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.cluster, namespace)
+    }
+
+    /// Reports that a client cannot connect without a backend. Any host can ask for any name, so
+    /// that is an outage only if the namespace is meant to have a backend.
+    pub(super) fn report_unserved(&self, namespace: &str) {
+        let is_awaited = self.config.policy(namespace) == Some(Policy::Wait)
+            && (self.config.names(namespace) || self.registry.all().is_empty());
+        let group = self.cluster.group_of(namespace);
+        // Closing a namespace is how an operator retires it.
+        let is_open = group.with_state(|state| state.fence(namespace).is_none());
+        if is_open && (is_awaited || self.knows(namespace)) {
+            group
+                .outages()
+                .failed(Activity::Connect, namespace, Affects::Everyone, NO_BACKEND);
+        }
     }
 
     fn recently_lost(&self, namespace: &str) -> bool {

@@ -21,6 +21,7 @@ use roomcast_engine::moving::RemoteSession;
 use roomcast_engine::wire::{Deflate, Negotiated};
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Sid, WebSocketConnection};
 use roomcast_platform::edge::TcpStream;
+use roomcast_platform::outages::{Activity, Affects, Outages};
 use roomcast_platform::tls::BoundedTls;
 use roomcast_platform::write_timeout::WriteTimeout;
 use roomcast_proto::engineio::{
@@ -224,11 +225,19 @@ async fn admit(
     shared: &Shared,
     handshake: &Handshake,
 ) -> Result<(SessionPermit, HeaderMap), RequestRejection> {
-    let mut permit = admit_session(shared, handshake.remote)?;
+    let outages = &shared.engine.memory().admission.outages;
+    let report = |rejection: &RequestRejection| report_rejection(outages, rejection);
+    let admitted = admit_session(shared, handshake.remote);
+    let mut permit = admitted.inspect_err(report)?;
     permit.add_handshake(handshake);
     // The client's work is counted when it begins.
     let turn = shared.engine.memory().admission.handshakes.enter(0).await;
-    drop(turn.ok_or(RequestRejection::Overloaded)?);
+    let turn = turn.ok_or(RequestRejection::Overloaded);
+    drop(turn.inspect_err(report)?);
+    // A client that takes the last place does not show that the others can connect.
+    if shared.sessions.available_permits() > 0 {
+        outages.succeeded(Activity::Handshake, "");
+    }
     // The node may have begun to drain meanwhile.
     shared.admit().map_err(RequestRejection::Temporary)?;
     match shared.engine.acceptor().allow(handshake).await {
@@ -238,6 +247,16 @@ async fn admit(
         }
         Err(Denied::Refused(rejection)) => Err(RequestRejection::ClientLimit(rejection)),
     }
+}
+
+/// Reports a rejection that any client would have got, for the detection of outages.
+fn report_rejection(outages: &Outages, rejection: &RequestRejection) {
+    let reason = match rejection {
+        RequestRejection::Temporary(_) => "it has no room for more connections",
+        RequestRejection::Overloaded => "it is overloaded",
+        _ => return,
+    };
+    outages.failed(Activity::Handshake, "", Affects::Everyone, reason);
 }
 
 /// Acquires a session permit. Per-IP limits are checked first, so that a client over its limit

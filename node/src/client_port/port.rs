@@ -20,6 +20,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners};
 use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::outages::{Activity, Affects};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::tls::{BoundedTls, MaybeTlsStream};
 use roomcast_platform::write_timeout::WriteTimeout;
@@ -99,6 +100,7 @@ impl ClientPort {
             unknown_sids: UnknownSids::default(),
         });
         let counters = Arc::clone(shared.engine.counters());
+        let outages = Arc::clone(&shared.engine.memory().admission.outages);
         let owner = Arc::clone(&shared);
         let accepting = accept_loop(
             listener,
@@ -106,7 +108,11 @@ impl ClientPort {
             Waiting::new(&shared.engine.memory().connections),
             shared.tasks.clone(),
             move |accepted| serve_connection(Arc::clone(&owner), accepted),
-            move || counters.connection_rejected(),
+            move || {
+                counters.connection_rejected();
+                let reason = "the client port has too many TCP connections";
+                outages.failed(Activity::Handshake, "", Affects::Everyone, reason);
+            },
         );
         shared.tasks.spawn(accepting);
         Ok(Self { shared, local })

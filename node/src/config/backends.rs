@@ -45,6 +45,12 @@ impl BackendsSection {
         }
     }
 
+    /// Whether `namespace` has a fallback under its own name, and not only through a pattern.
+    pub(crate) fn names(&self, namespace: &str) -> bool {
+        let mut policies = self.policies.iter();
+        policies.any(|(pattern, _)| pattern.is_name() && pattern.fit(namespace).is_some())
+    }
+
     /// Returns the configured fallback of the most specific pattern that matches `namespace`.
     pub(crate) fn policy(&self, namespace: &str) -> Option<Policy> {
         let fitting = self.policies.iter().filter_map(|(pattern, policy)| {

@@ -118,9 +118,13 @@ mod tests {
     #[test]
     fn a_warning_that_causes_an_error_is_an_error() {
         assert_eq!(problems(&[("SlowPeer", 1)])[0].level, Level::Warning);
-        let seen = [("MemoryHigh", 1), ("NoLeader", 2), ("SlowPeer", 1)];
-        assert_eq!(problems(&seen)[0].level, Level::Error);
-        let expected = ["SlowPeer 1", "NoLeader 2 < SlowPeer", "MemoryHigh 1"];
+        let seen = [("DiskDamaged", 1), ("ConnectsFailing", 2), ("SlowPeer", 1)];
+        assert_eq!(problems(&seen)[1].level, Level::Error);
+        let expected = [
+            "DiskDamaged 1",
+            "SlowPeer 1",
+            "ConnectsFailing 2 < SlowPeer",
+        ];
         assert_eq!(outline(&seen), expected);
     }
 }

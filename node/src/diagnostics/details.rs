@@ -1,11 +1,18 @@
 //! What a node knows about a problem in addition to its metric. A rule names its function.
 
+use std::collections::BTreeSet;
+
 use roomcast_cluster::Cluster;
+use roomcast_platform::denials::{self, Denial};
 
 use super::gateways::GatewayWatch;
 use super::hosts::NodeName;
 use super::reading::Reading;
 use super::round_trips::RoundTrip;
+use crate::socketio::INVALID_NAMESPACE;
+
+/// The latest rejections whose namespaces a problem names.
+const UNSERVED_NAMED_MAX: usize = 5;
 
 /// The input of a rule's function for details.
 pub(super) struct Evidence<'a> {
@@ -75,6 +82,14 @@ pub(super) fn events_hidden(evidence: &Evidence<'_>) -> Vec<String> {
 
 pub(super) fn gateway_down(evidence: &Evidence<'_>) -> Vec<String> {
     evidence.gateways.lost()
+}
+
+pub(super) fn unserved(_: &Evidence<'_>) -> Vec<String> {
+    let is_unserved = |denial: &Denial| denial.message == INVALID_NAMESPACE;
+    let recent = denials::recent(UNSERVED_NAMED_MAX, is_unserved).into_iter();
+    let names: BTreeSet<String> = recent.filter_map(|it| it.caller.namespace).collect();
+    let sentence = |name| format!("a client has asked for {name:?}");
+    names.into_iter().map(sentence).collect()
 }
 
 pub(super) fn slow_peer(Evidence { node, now, .. }: &Evidence<'_>) -> Vec<String> {

@@ -310,10 +310,12 @@ impl Diagnostics {
             (others, unreached) = remote::query_all::<Problems>(cluster, path).await;
         }
         let mut all = self.own_problems();
+        let responding = 1 + others.len();
         for other in others {
             all.add(other.problems);
             all.round_trips.extend(other.round_trips);
         }
+        all.require_agreement(responding);
         unreached.retain(|missing| !self.gateways.has_departed(missing.node));
         all.round_trips.sort_by_key(|trip| (trip.from, trip.to));
         (all, unreached)

@@ -24,6 +24,7 @@
 //! - `namespaces`: usage per namespace.
 //! - `diagnostics`: the entry point, and the sampling task.
 //! - `overload`: who uses a scarce resource.
+//! - `service`: whether clients are served.
 //! - `sampler`: samples the engine and the groups into the metrics.
 //! - `exposure`: logs at startup who can access each port.
 //! - `admin_ui`: the server side of the Socket.IO Admin UI.
@@ -55,6 +56,7 @@ mod overload;
 mod paths;
 mod profiles;
 mod remote;
+mod service;
 
 mod delivery_status;
 mod explain;

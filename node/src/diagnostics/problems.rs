@@ -15,7 +15,7 @@ use super::profiles::{self, ConfigWarning, Profile};
 use super::reading::{Reading, Sample};
 use super::remote::QueryError;
 use super::round_trips::RoundTrip;
-use super::rules::{Condition, Level, RULES, Rule};
+use super::rules::{Condition, Level, RULES, Rule, Scope};
 
 /// The window over which a counter's increase is measured. The Prometheus rules use the same.
 const WINDOW: Duration = Duration::from_secs(300);
@@ -128,6 +128,14 @@ impl Problems {
         }
     }
 
+    /// Drops the problems that must hold on every node, unless all `responding` nodes report them.
+    pub(super) fn require_agreement(&mut self, responding: usize) {
+        self.problems.retain(|problem| {
+            let scope = Rule::named(&problem.name).map(|rule| rule.scope);
+            scope != Some(Scope::EveryNode) || problem.nodes.len() >= responding
+        });
+    }
+
     /// Compares the nodes' current profiles. The result replaces that of the periodic comparisons.
     pub(super) fn add_profiles(&mut self, reporter: NodeName<'_>, all: &[Profile]) {
         self.problems.retain(|it| it.name != profiles::RULE);
@@ -191,20 +199,26 @@ fn holds(rule: &Rule, sample: &Sample, since: Option<&Reading>, now: &Reading) -
     match rule.condition {
         Condition::Above(bound) => sample.value > bound,
         Condition::Below(bound) => sample.value < bound,
+        Condition::Unset => sample.value != 1.0,
         Condition::Equal(value) => sample.value == value,
         Condition::Increased(by) => {
             since.is_some_and(|since| sample.value - since.value_of(sample) > by)
         }
         Condition::FractionAtMost(fraction, of) => {
-            let all = now.sum(of).filter(|all| *all > 0.0);
-            all.is_some_and(|all| sample.value <= fraction * all)
+            whole(sample, of, now).is_some_and(|whole| sample.value <= fraction * whole)
         }
         Condition::Absent => false,
         Condition::FractionAbove(fraction, of) => {
-            let all = now.sum(of).filter(|all| *all > 0.0);
-            all.is_some_and(|all| sample.value > fraction * all)
+            whole(sample, of, now).is_some_and(|whole| sample.value > fraction * whole)
         }
     }
+}
+
+/// The positive value of `metric` that `part` is a fraction of: with the same labels, or with none.
+fn whole(part: &Sample, metric: &str, now: &Reading) -> Option<f64> {
+    let mut samples = now.of_metric(metric);
+    let found = samples.find(|whole| whole.labels.is_empty() || whole.labels == part.labels)?;
+    Some(found.value).filter(|value| *value > 0.0)
 }
 
 #[cfg(test)]
@@ -261,6 +275,14 @@ mod tests {
                  roomcast_peer_round_trip_max_seconds {max}"
             )
         };
+        let state = |used: u32, max: u32| {
+            format!(
+                "roomcast_resource_bytes{{resource=\"state\"}} {used}\n\
+                 roomcast_resource_bytes{{resource=\"reads\"}} 9\n\
+                 roomcast_resource_max_bytes{{resource=\"reads\"}} 9\n\
+                 roomcast_resource_max_bytes{{resource=\"state\"}} {max}"
+            )
+        };
         let leases = "roomcast_lease_held{group=\"0\"} 0\nroomcast_lease_held{group=\"1\"} 0";
         let filling = "roomcast_disk_reserve_bytes 9\nroomcast_disk_free_bytes 1";
         for (metrics, expected) in [
@@ -286,6 +308,11 @@ mod tests {
             (round_trip("0.22", "NaN").as_str(), ""),
             (leases, "NoLeader"),
             (filling, "DiskFilling"),
+            (state(61, 100).as_str(), "StateFilling"),
+            (state(59, 100).as_str(), ""),
+            (state(59, 0).as_str(), ""),
+            ("roomcast_accepting_clients 1", ""),
+            ("roomcast_accepting_clients NaN", "NoNodeReady"),
         ] {
             let found: Vec<String> = names("", metrics).into_iter().map(|of| of.0).collect();
             assert_eq!(found.join(" "), expected, "{metrics}");
@@ -307,6 +334,20 @@ mod tests {
         assert!(found[0].what.starts_with("node 70 (edge) is not ready"));
         assert_eq!(found[1].what, "an application handler panicked: this node");
         assert_eq!(found[1].details, BTreeSet::from(["handler".to_owned()]));
+    }
+
+    #[test]
+    fn one_node_that_accepts_clients_is_enough() {
+        for (second, expected) in [("0", 1), ("NaN", 1), ("1", 0)] {
+            let mut all = Problems::default();
+            for (node, value) in [(1, "0"), (2, second)] {
+                let text = format!("roomcast_accepting_clients {value}");
+                let now = Reading::of(&text, Instant::now());
+                all.add(problems(node, &VecDeque::new(), &now));
+            }
+            all.require_agreement(2);
+            assert_eq!(all.problems.len(), expected, "{second}");
+        }
     }
 
     #[test]

@@ -21,6 +21,7 @@ pub(crate) async fn run(
     engine: Arc<Engine>,
     recorder: Metrics,
     round_trip_max: Duration,
+    serves_clients: bool,
 ) {
     // Gateways take no part in elections, so the setting does not limit their round trips.
     metrics::peer_round_trip_max_seconds().set(match cluster.consensus().is_gateway() {
@@ -37,7 +38,7 @@ pub(crate) async fn run(
         }
         process();
         super::overload::sample(&cluster);
-        sample_health(&cluster);
+        sample_health(&cluster, serves_clients);
         sessions(&engine.counters().values());
         groups(&cluster, &mut leaders);
         round_trips(&cluster, &mut measured);
@@ -52,8 +53,9 @@ fn process() {
 }
 
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
-pub(crate) fn sample_health(cluster: &Cluster) {
+pub(crate) fn sample_health(cluster: &Cluster, serves_clients: bool) {
     voters(cluster);
+    super::service::sample(cluster, serves_clients);
     let mut groups = cluster.groups().iter();
     let is_splitting = groups.any(|group| group.with_state(|state| state.is_splitting()));
     metrics::split_unfinished().set(f64::from(u8::from(is_splitting)));
@@ -73,7 +75,6 @@ fn voters(cluster: &Cluster) {
     let up = voters.iter().filter(|node| node.id == own || node.is_up());
     metrics::voters().set(voters.len() as f64);
     metrics::voters_up().set(up.count() as f64);
-    metrics::ready().set(f64::from(u8::from(cluster.ready().is_ok())));
 }
 
 /// A node that was `measured` before, and is down or removed now, gets the value NaN.

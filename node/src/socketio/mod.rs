@@ -40,6 +40,7 @@ mod tests;
 
 pub use arguments::{Answer, Answers, ArgumentError, Binary};
 pub(crate) use connect::admission::TokenPolicy;
+pub(crate) use connection::client::INVALID_NAMESPACE;
 #[doc(hidden)]
 pub use connection::client::{Clients, Door};
 pub(crate) use connection::slot::HandlerInput;

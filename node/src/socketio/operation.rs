@@ -10,6 +10,8 @@ pub use roomcast_cluster::OperationError;
 pub(crate) use roomcast_cluster::{Completed, OperationResult};
 use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave};
 use roomcast_engine::CloseReason;
+use roomcast_platform::limiter::User;
+use roomcast_platform::outages::{Activity, Affects, Outages};
 use roomcast_platform::traces::{self, Attribute};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, ReplayRequest};
@@ -37,6 +39,8 @@ pub struct Operation {
     kind: Result<Kind, OperationError>,
     is_ordered: bool,
     silent: Option<SilentLeave>,
+    /// The namespace of a publish.
+    publishes_to: Option<Arc<str>>,
 }
 
 /// When an acknowledgement is sent, relative to the socket's events.
@@ -56,6 +60,7 @@ impl Operation {
             kind: Ok(kind),
             is_ordered: false,
             silent: None,
+            publishes_to: None,
         }
     }
 
@@ -66,6 +71,16 @@ impl Operation {
             kind: Err(error),
             is_ordered: false,
             silent: None,
+            publishes_to: None,
+        }
+    }
+
+    /// Makes the outcome count as that of a publish in this namespace.
+    pub(super) fn publishing_to(self, namespace: Arc<str>) -> Self {
+        let publishes_to = Some(namespace);
+        Self {
+            publishes_to,
+            ..self
         }
     }
 
@@ -198,6 +213,9 @@ impl Operation {
         let user = socket.as_ref().and_then(|socket| socket.user.get());
         let charge = user.map(|user| self.group.charge_operation(*user, &kind));
         let silent = self.silent;
+        let publish = self
+            .publishes_to
+            .map(|namespace| (Arc::clone(self.group.outages()), namespace));
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
         let call = Completion::Call(Box::new(move |result, by| {
@@ -212,6 +230,9 @@ impl Operation {
                     DecidedBy::Memory => socket.session.close_for_full_memory(),
                     _ => socket.session.close(reason),
                 }
+            }
+            if let Some((outages, namespace)) = &publish {
+                report_publish(outages, namespace, result.err(), by, socket.as_deref());
             }
             then(result, by);
             if let (Some(traced), Ok(done)) = (traced, result) {
@@ -250,6 +271,32 @@ pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Re
         (OperationError::Unavailable, Some(trouble)) => Refusal::new(refusal.code, trouble),
         _ => refusal,
     }
+}
+
+/// Reports the outcome of a publish for the detection of outages.
+fn report_publish(
+    outages: &Outages,
+    namespace: &str,
+    error: Option<OperationError>,
+    by: DecidedBy,
+    socket: Option<&LocalSocket>,
+) {
+    // An identity has its own share of the memory, whereas guests and backends use the namespace's.
+    let sender = || {
+        let identity = socket.and_then(|socket| socket.identity.as_deref());
+        identity.map_or(Affects::Everyone, |it| Affects::User(User::new(it)))
+    };
+    let (affects, reason) = match (error, by) {
+        (None, _) => return outages.succeeded(Activity::Publish, namespace),
+        (_, DecidedBy::Fence(_) | DecidedBy::Revocation | DecidedBy::Order) => return,
+        (_, DecidedBy::Memory) => (sender(), MEMORY_FULL_MESSAGE),
+        (Some(OperationError::Overloaded), _) => (sender(), "the node is overloaded"),
+        (Some(OperationError::Unavailable | OperationError::UnknownOutcome), _) => {
+            (Affects::Everyone, "the Raft log accepts no events")
+        }
+        _ => return,
+    };
+    outages.failed(Activity::Publish, namespace, affects, reason);
 }
 
 /// Why the transport closes after a join has failed. Returns `None` if no retry can succeed.

@@ -58,7 +58,10 @@ impl NamespacePattern {
         }
     }
 
-    fn is_name(&self) -> bool {
+    /// Whether this is a plain name, without a wildcard.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_name(&self) -> bool {
         !self.0.contains('*')
     }
 }

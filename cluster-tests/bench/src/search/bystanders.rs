@@ -32,6 +32,7 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(20);
 const LOGIN_EVERY: Duration = Duration::from_millis(400);
 const PUBLISH_EVERY: Duration = Duration::from_millis(150);
 const RETRY_AFTER: Duration = Duration::from_millis(250);
+const PUBLISH: &str = "publish";
 /// Every fifth event has this size, because small messages use no pool.
 const LARGE_BYTES: u64 = 40_000;
 /// With four groups, the odds that none of these customers shares a group are 1 in 100,000.
@@ -95,6 +96,12 @@ impl<'a> Bystander<'a> {
         Socket::connect(&self.dialer, way, (&self.namespace, &auth), Arc::default()).await
     }
 
+    /// Reports an outcome for the check of the alerts.
+    fn witness(&self, what: &str, has_succeeded: bool) {
+        let witness = format!("{what} in {}", self.namespace);
+        self.site.alerts.witnessed(&witness, has_succeeded);
+    }
+
     /// Repeats an attempt until it succeeds, and reports it if that takes longer than `limit`.
     async fn persist<T>(
         &self,
@@ -107,8 +114,16 @@ impl<'a> Bystander<'a> {
         let attempts = async {
             loop {
                 match attempt().await {
-                    Ok(result) => return result,
-                    Err(error) => last = error.to_string(),
+                    // A publish can also end with a rejection, which `deliver` has reported.
+                    Ok(result) if what == PUBLISH => return result,
+                    Ok(result) => {
+                        self.witness(what, true);
+                        return result;
+                    }
+                    Err(error) => {
+                        self.witness(what, false);
+                        last = error.to_string();
+                    }
                 }
                 sleep(RETRY_AFTER).await;
             }
@@ -200,7 +215,7 @@ impl<'a> Bystander<'a> {
                 };
                 self.deliver(slot.insert(socket), &published).await
             };
-            self.persist(("publish", node), limit, publish).await?;
+            self.persist((PUBLISH, node), limit, publish).await?;
             if is_last {
                 break;
             }
@@ -215,7 +230,9 @@ impl<'a> Bystander<'a> {
         let delivery = socket.next_event(event);
         let json = format!(r#""publish","{room}","{event}",{}"#, published.payload.json);
         (self.site.ledger).offer(self.namespace.clone(), json.len() as u64);
-        match request(socket, json).await {
+        let outcome = request(socket, json).await;
+        self.witness(PUBLISH, outcome.is_ok());
+        match outcome {
             Ok(offset) => self.site.ledger.add(published.clone(), offset),
             Err(error) if error.kind() != io::ErrorKind::QuotaExceeded => return Err(error),
             Err(_) if self.is_neighbour || self.site.may_be_full() => return Ok(()),

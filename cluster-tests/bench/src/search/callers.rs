@@ -179,8 +179,12 @@ impl Callers {
             // A request without a response may have been applied.
             self.site.additions.fetch_add(request.additions, Relaxed);
             let acted = self.act(caller, request.action, &response).await;
+            let acted = acted.inspect_err(|_| self.site.alerts.other_failed());
             response = acted.map_err(|error| error.to_string())?;
             if let Some(code) = rejection(&response) {
+                if ["overloaded", "unavailable", "unknown_outcome"].contains(&code) {
+                    self.site.alerts.other_failed();
+                }
                 if !matches!(code, "unknown_outcome" | "timeout") {
                     self.site.additions.fetch_sub(request.additions, Relaxed);
                 }

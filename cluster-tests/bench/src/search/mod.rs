@@ -9,6 +9,7 @@
 //! - `VERBOSE=1` adds each plan, the costs of its phases and the outcomes of its operations.
 //!
 //! Modules:
+//! - `alerts`: the check of the critical alerts.
 //! - `budget`: shrinks a plan to what one machine can generate.
 //! - `bystanders`: the users that the load must not affect.
 //! - `callers`: the clients and API callers of the load.
@@ -26,6 +27,7 @@
 //! - `sizes`: the dimensions of a load.
 //! - `summary`: the outcomes of a search.
 
+mod alerts;
 mod budget;
 mod bystanders;
 mod callers;

@@ -95,6 +95,7 @@ impl Nodes {
             memory_bytes,
             clock,
             ledger: Default::default(),
+            alerts: Default::default(),
             additions: Default::default(),
             activity: Mutex::new("before the load".to_owned()),
             findings: Mutex::default(),

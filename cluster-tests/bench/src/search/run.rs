@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::{OptionFuture, join3};
 
+use super::alerts;
 use super::budget::has_room_for_neighbour;
 use super::bystanders::Bystander;
 use super::cost;
@@ -76,12 +77,14 @@ impl Run {
         let watched = async {
             tokio::select! {
                 _ = join3(loaded, quiet.run(&is_over), beside) => {}
+                () = alerts::sample(&site) => {}
                 () = watch_unaccounted(&site, &mut run.unaccounted_bytes) => {}
             }
         };
         let supervised = nodes.supervise(watched).await;
         run.measured = load.stop()?;
         supervised?;
+        alerts::judge(&site);
         if restarts && nodes.restart().await? {
             "after the restart".clone_into(&mut site.activity.lock());
             let verified = site.ledger.verify(&site, plan.retention_count.is_some());

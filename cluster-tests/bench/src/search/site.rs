@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use roomcast_cluster_tests::alerts::AlertJudge;
 use roomcast_cluster_tests::procfs::cpu_times;
 use roomcast_cluster_tests::reference::{NODES, Reference};
 
@@ -32,6 +33,7 @@ pub(super) enum Check {
     Restart,
     Durability,
     Unaccounted,
+    Alerts,
 }
 
 /// A broken check.
@@ -59,6 +61,7 @@ pub(super) struct Site {
     pub(super) memory_bytes: [u64; NODES],
     pub(super) clock: Arc<Clock>,
     pub(super) ledger: Ledger,
+    pub(super) alerts: AlertJudge,
     /// The additions to the state that the cluster has not rejected.
     pub(super) additions: AtomicU64,
     /// What the run is doing, for findings.

@@ -8,6 +8,7 @@
 //! the user may not mount file systems.
 //!
 //! - `customers`: the users, with their tokens, metadata and presence.
+//! - `incidents`: the critical alerts, and incidents that are long enough for them.
 //! - `rules`: rooms with room rules.
 //! - `usage`: memory and disk use over time.
 //!
@@ -15,6 +16,7 @@
 //! disconnect must be reported once, exactly as the clients performed it.
 
 mod customers;
+mod incidents;
 mod rules;
 mod usage;
 
@@ -34,11 +36,12 @@ use roomcast_cluster_tests::fixture::{Fixture, calm, lifecycle_calm};
 use roomcast_cluster_tests::operator::{Discovery, Operator};
 use roomcast_cluster_tests::oracle::Report;
 use roomcast_cluster_tests::oracle::lifecycle::Lifecycle;
-use roomcast_cluster_tests::reference::{Additions, MEMBERS, Reference};
+use roomcast_cluster_tests::reference::{Additions, MEMBERS, Reference, Visitor};
 use roomcast_cluster_tests::subscriber::Subscriber;
 use tokio::time::{Instant, interval};
 
 use self::customers::{CUSTOMERS, Customer, Site, TOKEN_LIFETIME};
+use self::incidents::Watch;
 use self::rules::Rules;
 use self::usage::Usage;
 
@@ -54,6 +57,8 @@ const DISK_BYTES: u64 = 4 << 30;
 /// The chat rooms retain events for 30 days, so only `retention_bytes` ends their growth.
 /// With this value, both customers reach it in the first third of a long run.
 const LONG_RUN_RETENTION_BYTES: &str = "16MiB";
+/// One incident may raise this many critical alerts: its cause, and its effect on clients.
+const CRITICAL_AT_ONCE_MAX: usize = 3;
 /// Failed commands that the summary shows.
 const EXAMPLES_MAX: usize = 10;
 
@@ -236,6 +241,20 @@ async fn check_logins(
     checks.push(Check { what, passed });
 }
 
+fn check_alerts(watch: &Watch, checks: &mut Vec<Check>) {
+    let ((samples, raised), most) = (watch.judge.counts(), *watch.most_at_once.borrow());
+    let what = format!("{raised} of {samples} samples had critical alerts, at most {most} at once");
+    println!("soak: {what}");
+    let passed = raised > 0 && most <= CRITICAL_AT_ONCE_MAX;
+    checks.push(Check { what, passed });
+    let faults = watch.judge.faults();
+    let verdict = match faults.is_empty() {
+        true => Ok(()),
+        false => Err(faults.join("; ")),
+    };
+    checks.push(Check::of("critical alerts", verdict));
+}
+
 /// The reference deployment, with room for more nodes, and with times that suit a test.
 fn spec(reference: &Reference, kinds: &[String], is_long: bool) -> ClusterSpec {
     let has_disks = kinds.iter().any(|kind| kind == FULL || kind == FROZEN);
@@ -314,7 +333,10 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
         customers.push(Customer::start(customer, &site, &mut fixture, &mut rng).await?);
     }
     let mut rules = Rules::default();
-    let mut checks = run(&mut fixture, &customers, &mut chaos, &mut rules, period).await;
+    let visitor = Visitor::of(&reference, haproxy.addr).await?;
+    let watch = Watch::new(visitor, &fixture.cluster);
+    let running = run(&mut fixture, &customers, &mut chaos, &mut rules, period);
+    let mut checks = watch.during(running).await;
     join_all(customers.iter_mut().map(Customer::stop)).await;
     for customer in &customers {
         check_report(
@@ -338,6 +360,9 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     checks.push(Check::of("repairs", repaired));
     let retained = rules.check_at_rest(&fixture.cluster).await;
     checks.push(Check::of("room rules at rest", retained));
+    let incidents = watch.during(incidents::cause(&mut fixture.cluster, &members));
+    checks.push(Check::of("incidents", incidents.await));
+    check_alerts(&watch, &mut checks);
     Ok(checks)
 }
 

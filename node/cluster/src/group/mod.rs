@@ -14,6 +14,7 @@ use parking_lot::RwLock;
 use roomcast_platform::edge;
 use roomcast_platform::limiter::{Limiter, Permit, User};
 use roomcast_platform::opaque::Opaque;
+use roomcast_platform::outages::Outages;
 use roomcast_proto::command::{Settings, op::Kind};
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
@@ -340,6 +341,12 @@ impl Group {
         };
         self.submissions
             .submit(socket, kind, completion, is_ordered, growth);
+    }
+
+    /// This node's detection of outages.
+    #[doc(hidden)]
+    pub fn outages(&self) -> &Arc<Outages> {
+        &self.history.consensus.peers().memory.admission.outages
     }
 
     /// Begins the trial of an event that the caller sends to a socket.

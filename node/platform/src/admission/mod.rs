@@ -38,6 +38,7 @@ use parking_lot::Mutex;
 pub use turns::Turns;
 
 use crate::memory::Pool;
+use crate::outages::Outages;
 
 /// The admission control of one node.
 #[derive(Debug)]
@@ -50,6 +51,8 @@ pub struct AdmissionControl {
     pub history: NamespaceGates,
     /// Shares the CPU between incoming messages and all other tasks.
     pub turns: Arc<Turns>,
+    /// The namespaces whose work keeps failing, for whatever reason.
+    pub outages: Arc<Outages>,
 }
 
 impl AdmissionControl {
@@ -65,6 +68,7 @@ impl AdmissionControl {
             batches: gates("batches"),
             history: gates("history"),
             turns: Arc::default(),
+            outages: Arc::default(),
         }
     }
 }

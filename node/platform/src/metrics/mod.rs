@@ -249,7 +249,13 @@ metrics_table! {
     Gauge build_info(version) "roomcast_build_info"
         "Always 1; the label holds the Roomcast version";
     Gauge ready() "roomcast_ready"
-        "1 while this node accepts new clients, as reported by /readyz";
+        "1 while this node is ready, as reported by /readyz";
+    Gauge accepting_clients() "roomcast_accepting_clients"
+        "1 while this node is ready, serves clients and admits their handshakes; NaN on a ready \
+         core node whose gateways serve the clients";
+    Gauge failing_namespaces(operation) "roomcast_failing_namespaces"
+        "Namespaces, up to 1,024, in which an operation has only failed on this node for ten \
+         seconds, by operation: connect, publish, or call (of a backend or webhook)";
     Gauge backup_age_seconds() "roomcast_backup_age_seconds"
         "Age of the last good backup in seconds; NaN if none was recorded. Only members report it";
     Gauge backup_overdue() "roomcast_backup_overdue"

@@ -15,6 +15,7 @@ use roomcast_platform::limiter::{Limiter, NamespaceKey, table};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
+use roomcast_platform::outages::{Activity, Affects, Outages};
 use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -43,6 +44,9 @@ pub(super) enum DeliveryError {
     Overloaded,
 }
 
+/// A proxy responds with these if it has no application behind it.
+const DOWN_STATUSES: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
+
 /// The response to one attempt.
 struct Response {
     status: StatusCode,
@@ -62,6 +66,7 @@ pub(super) struct Client {
     running: Arc<Limiter<NamespaceKey>>,
     /// Large responses. They cannot wait for the node's pool, because their events hold it.
     bodies: Arc<Pool>,
+    outages: Arc<Outages>,
 }
 
 impl Client {
@@ -81,6 +86,7 @@ impl Client {
             timeout: config.timeout,
             running: table::WEBHOOK_REQUESTS.limiter(),
             bodies: Arc::clone(&memory.webhook_responses),
+            outages: Arc::clone(&memory.admission.outages),
         })
     }
 
@@ -91,9 +97,9 @@ impl Client {
         message: &Message<'_>,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
-        let (kind, body) = (message.kind(), message.to_body());
+        let (kind, namespace, body) = (message.kind(), message.namespace(), message.to_body());
         let delivered = self
-            .attempts(url, message.namespace(), &body, deadline)
+            .attempts(url, namespace, activity(message), &body, deadline)
             .await;
         let outcome = match &delivered {
             Ok(_) => "answered",
@@ -108,14 +114,16 @@ impl Client {
     async fn attempts(
         &self,
         url: &Uri,
-        namespace: &str,
+        name: &str,
+        activity: Option<Activity>,
         body: &Bytes,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
         let mut pause = PAUSE_MIN;
         let mut was_sent = false;
-        let namespace = NamespaceKey::new(namespace);
+        let namespace = NamespaceKey::new(name);
+        let mut is_down = false;
         loop {
             // Hold the permit for one attempt only, so that a failing application cannot starve the
             // others.
@@ -128,6 +136,12 @@ impl Client {
             was_sent = true;
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
+            is_down = match &attempt {
+                Ok(Ok(response)) => DOWN_STATUSES.contains(&response.status),
+                Ok(Err(error)) => error != TIMED_OUT,
+                // The deadline has cut this attempt short.
+                Err(_) => is_down,
+            };
             let (why, delay) = match attempt {
                 Ok(Ok(response)) if response.status.is_success() => return Ok(response.body),
                 Ok(Ok(Response { status, body, .. })) if is_final(status) => {
@@ -147,6 +161,12 @@ impl Client {
             let delay = delay.unwrap_or_default();
             let next = Instant::now() + spread + delay.min(limits::WEBHOOK_RETRY_AFTER_MAX);
             if next >= deadline {
+                // Unlike an error or a timeout, this cannot be the result of one client's input.
+                if let Some(activity) = activity.filter(|_| is_down) {
+                    let reason = "the webhook is unreachable";
+                    self.outages
+                        .failed(activity, name, Affects::Everyone, reason);
+                }
                 return Err(DeliveryError::Failed);
             }
             tokio::time::sleep_until(next).await;
@@ -234,6 +254,15 @@ fn is_final(status: StatusCode) -> bool {
     !status.is_server_error() && !passing.contains(&status)
 }
 
+/// What a client cannot do while this message cannot be delivered.
+fn activity(message: &Message<'_>) -> Option<Activity> {
+    match message {
+        Message::Connect { .. } => Some(Activity::Connect),
+        Message::Connected { .. } | Message::Event { .. } => Some(Activity::Call),
+        Message::Disconnect { .. } => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use futures_util::{FutureExt, StreamExt, stream};
@@ -253,9 +282,10 @@ mod tests {
             timeout: PAUSE_MAX,
             running: Limiter::new(&table::WEBHOOK_REQUESTS, 1),
             bodies: Pool::new(&table::REQUESTS, 100_000),
+            outages: Arc::default(),
         };
         let body = Bytes::new();
-        let send = || client.attempts(&url, "/", &body, Instant::now() + PAUSE_MAX * 10);
+        let send = || client.attempts(&url, "/", None, &body, Instant::now() + PAUSE_MAX * 10);
         // Another request takes the only slot after the first attempt.
         let namespace = NamespaceKey::new("/");
         let other = sleep(PAUSE_MAX / 2).then(|()| client.running.reserve(&namespace, 1));

@@ -34,6 +34,7 @@ use roomcast_platform::limiter::{Limiter, NamespaceKey, User, UserInNamespace, t
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
+use roomcast_platform::outages::{Activity, Affects};
 use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -98,6 +99,31 @@ struct Webhook {
 }
 
 impl Webhook {
+    /// Like [`Self::call`] for a connected socket, and reports the outcome for the detection of
+    /// outages.
+    async fn call_for(
+        &self,
+        socket: &Socket,
+        message: &Message<'_>,
+    ) -> Result<EventResponse, DeliveryError> {
+        let (namespace, outcome) = (socket.namespace(), self.call(message).await);
+        match &outcome {
+            Ok(_) | Err(DeliveryError::Refused(..)) => {
+                socket.outages().succeeded(Activity::Call, namespace)
+            }
+            Err(DeliveryError::Failed | DeliveryError::Overloaded) => {
+                let affects = Affects::User(socket.user());
+                socket.outages().failed(
+                    Activity::Call,
+                    namespace,
+                    affects,
+                    "the webhook's calls fail",
+                );
+            }
+        }
+        outcome
+    }
+
     /// Sends a message to the application and parses the response, within the deadline.
     async fn call<T: Contents>(&self, message: &Message<'_>) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
@@ -165,7 +191,7 @@ impl Handler for Webhook {
             handshake: HandshakeInfo::of(socket.handshake()),
             recovered: socket.recovered(),
         };
-        let event_response: Result<EventResponse, DeliveryError> = self.call(&message).await;
+        let event_response = self.call_for(socket, &message).await;
         let done = match event_response {
             Ok(event_response) if event_response.error.is_some() => {
                 return socket.disconnect(false);
@@ -199,7 +225,7 @@ impl Handler for Webhook {
         }
         let _permit = socket.call_permit().await;
         let message = message::event(socket, &event, ack.is_some());
-        let outcome = match self.call(&message).await {
+        let outcome = match self.call_for(socket, &message).await {
             Ok(event_response) => operations::run_and_ack(socket, event_response).await,
             Err(error) => Err(event_refusal(&error)),
         };

@@ -23,6 +23,11 @@ fn rules_refer_only_to_existing_metrics_and_labels() {
         for label in labels {
             assert!(metric.labels.contains(&label), "{}: {label}", rule.name);
         }
+        let holds_for_low_values = matches!(
+            rule.condition,
+            Condition::Unset | Condition::FractionAtMost(..)
+        );
+        assert!(rule.scope != Scope::EveryNode || holds_for_low_values);
         let page = rule.see.split('#').next().unwrap();
         assert!(root().join("docs").join(page).exists(), "{page}");
     }

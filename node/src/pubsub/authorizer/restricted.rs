@@ -58,6 +58,10 @@ impl Callbacks for Restricted {
         permissions.customer(namespace).map(Customer::new)
     }
 
+    fn is_expected(&self, namespace: &str) -> bool {
+        self.handler.is_expected(namespace)
+    }
+
     fn admit<'a>(
         &'a self,
         attempt: &'a ConnectAttempt<'a>,

@@ -5,9 +5,9 @@ use roomcast_engine::CloseReason;
 use roomcast_platform::metrics;
 use roomcast_state::Fence;
 
+use super::Connecting;
 use super::admission::too_many_rooms;
 use super::errors::{fenced, full, overloaded, token_revoked, too_many_sessions};
-use super::{AttachedSocket, Connecting};
 use crate::socketio::handler::Rejection;
 use crate::socketio::refusal::MEMORY_FULL_MESSAGE;
 
@@ -38,26 +38,6 @@ pub(super) enum AttachError {
 impl From<OperationError> for AttachError {
     fn from(failure: OperationError) -> Self {
         Self::Failed(failure)
-    }
-}
-
-/// Returns the metric label for the outcome of an admitted connect.
-pub(super) fn outcome(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
-    match attached {
-        Ok((_, _, true)) => "recovered",
-        Ok((_, _, false)) => "new",
-        Err(AttachError::NamespacesFull(_)) => "namespaces_full",
-        Err(AttachError::SubscribersFull(_)) => "subscribers_full",
-        Err(AttachError::TooManySessions(_)) => "too_many_sessions",
-        Err(AttachError::TooManyRooms(_)) => "too_many_rooms",
-        Err(AttachError::TokenRevoked) => "token_revoked",
-        Err(AttachError::Fenced(fence)) => fence.code(),
-        Err(
-            AttachError::CustomerFull
-            | AttachError::MemoryFull
-            | AttachError::Failed(OperationError::Overloaded),
-        ) => "overloaded",
-        Err(AttachError::Failed(_) | AttachError::Late) => "unavailable",
     }
 }
 

@@ -11,6 +11,7 @@
 //! - `failure`: ends a connect that has failed.
 //! - `late`: keeps an abandoned attempt from affecting the next one.
 //! - `memory`: bounds and counts the memory of `auth`.
+//! - `outcome`: reports how a connect has ended, for the metrics and alerts.
 //! - `payload`: parses the payload of a CONNECT packet.
 //! - `queue`: lets resuming clients go before new ones.
 //! - `admission`: the checks that a connect, a resume and a renewal share.
@@ -20,6 +21,7 @@ pub(super) mod errors;
 mod failure;
 pub(super) mod late;
 pub(super) mod memory;
+mod outcome;
 pub(super) mod payload;
 pub(super) mod queue;
 
@@ -29,7 +31,7 @@ use std::time::Duration;
 use admission::data_claim;
 use bytes::Bytes;
 use errors::{invalid_subscriber, subscriber_error};
-use failure::{AttachError, outcome};
+use failure::AttachError;
 use late::SeenEntry;
 use payload::{ConnectPayload, PreviousSession, Subscriber};
 use queue::ConnectQueue;
@@ -235,10 +237,10 @@ impl Connecting {
             return self.fail(&OperationError::Unavailable.into(), None);
         };
         let seen_session = seen.as_ref().map(|of| (of.id, of.generation));
-        let id = seen_session.map_or(new_id, |(id, _)| id);
         // A session that can be resumed has its rooms, and must not reserve new ones.
         let named_rooms = payload.named_rooms.as_ref().filter(|_| seen.is_none());
-        let (token, mut decision) = match self.admit(&payload.auth, named_rooms, id).await {
+        let admitted = self.admit(&payload.auth, named_rooms, seen_session.unzip().0, new_id);
+        let (token, mut decision) = match admitted.await {
             Ok(admitted) => admitted,
             Err(Unadmitted::Rejected(rejection)) => {
                 return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
@@ -274,7 +276,7 @@ impl Connecting {
         .with_token(token.as_ref());
         let entering = self.enter_unless_abandoned(&mut params, payload.previous, seen, new_id);
         let (attached, before) = entering.await;
-        metrics::connects(outcome(&attached)).increment(1);
+        self.report(&attached, params.identity.as_deref());
         match attached {
             Ok(attached) => {
                 let mut connection =
@@ -411,8 +413,10 @@ impl Connecting {
         &self,
         auth: &Value,
         named_rooms: Option<&Value>,
-        id: SocketId,
+        resumed: Option<SocketId>,
+        new_id: SocketId,
     ) -> Result<(Option<SessionToken>, Decision), Unadmitted> {
+        let id = resumed.unwrap_or(new_id);
         let request = ConnectRequest {
             namespace: &self.namespace,
             auth,
@@ -444,7 +448,11 @@ impl Connecting {
         };
         let _share = self.admission_permit(claims).await?;
         let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
-        let mut decision = decided.unwrap_or(Err(Unadmitted::Later))?;
+        let decided = decided.unwrap_or(Err(Unadmitted::Later));
+        if matches!(decided, Err(Unadmitted::Later)) {
+            self.report_undecided(claims, resumed);
+        }
+        let mut decision = decided?;
         if let Some(claims) = claims {
             let identity = &mut decision.admission.identity;
             *identity = identity.take().or(claims.subject().map(str::to_owned));

@@ -106,16 +106,19 @@ async fn a_revoked_token_is_rejected_and_a_newer_one_is_not() {
     assert!(!stays.session.is_closed());
     for previous in [None, Some(&*socket)] {
         let refused = connect(&node, &old, previous).await;
-        assert_eq!(outcome(&refused), "token_revoked");
+        assert_eq!(outcome::label(&refused), "token_revoked");
     }
-    assert_eq!(outcome(&connect(&node, &other, None).await), "new");
+    assert_eq!(outcome::label(&connect(&node, &other, None).await), "new");
 
     io.revoke(Revocation::of_identity("ann")).await.unwrap();
     assert_eq!(stays.session.closing().await, CloseReason::TokenRevoked);
     let refused = connect(&node, &other, Some(&stays)).await;
-    assert_eq!(outcome(&refused), "token_revoked");
+    assert_eq!(outcome::label(&refused), "token_revoked");
     let newer = ann(u64::MAX, "newer");
-    assert_eq!(outcome(&connect(&node, &newer, Some(&stays)).await), "new");
+    assert_eq!(
+        outcome::label(&connect(&node, &newer, Some(&stays)).await),
+        "new"
+    );
     node.end().await;
 }
 
@@ -134,12 +137,15 @@ async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
         (listed.issued_through, listed.complete),
         (Some(1 << 40), true)
     );
-    assert_eq!(outcome(&connect(&node, &fast, None).await), "token_revoked");
+    assert_eq!(
+        outcome::label(&connect(&node, &fast, None).await),
+        "token_revoked"
+    );
     for existed in [true, false] {
         let lifted = io.lift_revocation(Revocation::of_identity("ann")).await;
         assert_eq!(lifted, Ok(existed));
     }
-    assert_eq!(outcome(&connect(&node, &fast, None).await), "new");
+    assert_eq!(outcome::label(&connect(&node, &fast, None).await), "new");
     node.end().await;
 }
 
@@ -168,7 +174,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
         ..ann(1, "")
     };
     assert_eq!(
-        outcome(&connect(&node, &less, Some(&socket)).await),
+        outcome::label(&connect(&node, &less, Some(&socket)).await),
         "recovered"
     );
     let view = group.view();
@@ -225,13 +231,13 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
         (before_rollback, None),
     ] {
         let delayed = connect(&node, &without_rooms(entry, seen), Some(&first)).await;
-        assert_eq!(outcome(&delayed), "unavailable");
+        assert_eq!(outcome::label(&delayed), "unavailable");
         assert!(is_in_room() && !newer.session.is_closed());
     }
 
     let current = without_rooms(now, Some((newer.id, newer.generation)));
     let resumed = connect(&node, &current, Some(&first)).await;
-    assert_eq!(outcome(&resumed), "recovered");
+    assert_eq!(outcome::label(&resumed), "recovered");
     assert!(!is_in_room());
     node.end().await;
 }

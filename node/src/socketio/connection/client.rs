@@ -50,6 +50,9 @@ use crate::socketio::socket::ack::Ack;
 
 static NOT_SERVED: LogThrottle = LogThrottle::new();
 
+/// The error for a namespace that nothing serves, as the Node.js Socket.IO server words it.
+pub(crate) const INVALID_NAMESPACE: &str = "Invalid namespace";
+
 /// The main namespace.
 pub(super) const MAIN: &str = "/";
 
@@ -502,7 +505,7 @@ impl ClientConnection {
                 );
             });
             metrics::connects("no_namespace").increment(1);
-            return self.reject(namespace, &Rejection::new("Invalid namespace"));
+            return self.reject(namespace, &Rejection::new(INVALID_NAMESPACE));
         };
         let connecting = self.connecting(namespace, handler);
         let text = auth.as_deref().unwrap_or_default();

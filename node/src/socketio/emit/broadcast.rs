@@ -268,7 +268,7 @@ impl Broadcast {
             after_keys: Vec::new(),
             deletes: None,
         };
-        Operation::new(group, socket, Kind::Publish(publish))
+        Operation::new(group, socket, Kind::Publish(publish)).publishing_to(namespace)
     }
 
     /// Makes the selected sockets join rooms. When the operation completes, it is committed and

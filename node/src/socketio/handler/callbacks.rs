@@ -34,6 +34,11 @@ pub(crate) trait Callbacks: Send + Sync + 'static {
     fn customer(&self, _namespace: &str) -> Option<Customer> {
         None
     }
+    /// Whether the namespace is meant to work. Any host can ask for a namespace that only matches a
+    /// pattern, so a failed connect to it is not an outage.
+    fn is_expected(&self, _namespace: &str) -> bool {
+        true
+    }
     /// Decides whether a client may connect, who it is, and which rooms it is in.
     fn admit<'a>(
         &'a self,

@@ -4,6 +4,7 @@ use std::hash::Hash;
 use std::net::IpAddr;
 
 use roomcast_platform::limiter::{Permit, User};
+use roomcast_platform::outages::Outages;
 
 use super::Socket;
 use crate::auth::jwt::Claims;
@@ -53,6 +54,11 @@ impl Socket {
             .local
             .user
             .get_or_init(|| user_of(self.identity(), address, session.sid()))
+    }
+
+    /// This node's detection of outages.
+    pub(crate) fn outages(&self) -> &Outages {
+        self.group.outages()
     }
 
     /// Whether the user's operations fill the user's share of the queue before the log.

@@ -2,7 +2,7 @@
 //!
 //! Destructive routes get a harmless target. Fences and splits name only namespaces that no client
 //! uses, and `confirm-settings` finds no hidden events. The requests to `drain`, `add-node`,
-//! `remove-node`, `release-split` and `accept-split` are invalid, and must fail.
+//! `remove-node`, `release-split`, `accept-split` and `record-backup` are invalid, and must fail.
 
 use super::Reach::{Caller, Page};
 use super::{Action, Operation as Op, Request, get, post};
@@ -53,6 +53,13 @@ pub(super) const ALL: &[Op] = &[
     Op::new("POST /v1/backup", "", |_| post("/v1/backup", "{}".into()))
         .drawn(2, Caller, &[])
         .at_most(WHOLE_STATE_MAX),
+    routine("POST /v1/record-backup", |_| {
+        post(
+            "/v1/record-backup",
+            r#"{"cluster_id":"","taken_ms":1}"#.into(),
+        )
+    })
+    .failing(),
     Op::new("POST /v1/transfer-leader", "", |turn| {
         let (group, to) = (turn.number % 4, 1 + turn.serial() % 3);
         post(

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use roomcast_platform::metrics::{Kind, METRICS};
 
 use crate::diagnostics::alert_rules;
-use crate::diagnostics::rules::RULES;
+use crate::diagnostics::rules::{Level, RULES};
 use crate::testing::check_generated;
 
 #[test]
@@ -17,11 +17,22 @@ fn the_chart_has_the_rules() {
 
 #[test]
 fn the_docs_list_every_alert_rule_with_its_remedy() {
+    for (level, head) in [
+        (Level::Error, "critical alert"),
+        (Level::Warning, "warning"),
+    ] {
+        let from = format!("\n| {head} | what is wrong | what helps |\n|---|---|---|\n");
+        let table = table_of_rules(level);
+        check_generated("docs/reference/alerts.md", &from, "\n\n", table.trim_end());
+    }
+}
+
+fn table_of_rules(level: Level) -> String {
     let mut table = String::new();
-    for rule in RULES {
+    for rule in RULES.iter().filter(|rule| rule.level == level) {
         let page = rule.see.split('#').next().unwrap();
         let link = format!("../{}", rule.see);
-        let what = rule.what.replace(['{', '}'], "`");
+        let what = rule.what.replace('`', "").replace(['{', '}'], "`");
         writeln!(
             table,
             "| `Roomcast{}` | {what} | {} ([{page}]({link})) |",
@@ -29,8 +40,7 @@ fn the_docs_list_every_alert_rule_with_its_remedy() {
         )
         .unwrap();
     }
-    let from = "\n|---|---|---|\n";
-    check_generated("docs/reference/alerts.md", from, "\n\n", table.trim_end());
+    table
 }
 
 #[test]

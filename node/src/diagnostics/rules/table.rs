@@ -1,101 +1,33 @@
-//! The table of alert rules. It drives both `roomcast status` and the Prometheus rule file.
+//! The table of alert rules.
 
-use super::details::{self, Evidence};
-use super::hosts::NodeName;
-use super::overload;
-
-/// The severity of a problem.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
-)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Level {
-    /// Clients or data are affected, or will be soon.
-    Error,
-    /// An operator should investigate during working hours.
-    Warning,
-}
-
-/// The condition under which a rule holds.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Condition {
-    /// A gauge is above this value.
-    Above(f64),
-    /// A gauge is below this value.
-    Below(f64),
-    /// A gauge equals this value.
-    Equal(f64),
-    /// A counter has increased by more than this in five minutes.
-    Increased(f64),
-    /// A gauge exceeds this fraction of another gauge.
-    FractionAbove(f64, &'static str),
-    /// A gauge is at most this fraction of another gauge.
-    FractionAtMost(f64, &'static str),
-    /// No node reports the metric. Only Prometheus can detect this.
-    Absent,
-}
-
-/// One alert rule.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Rule {
-    /// The alert's name, without the `Roomcast` prefix.
-    pub name: &'static str,
-    /// The severity.
-    pub level: Level,
-    /// The metric that the condition applies to.
-    pub metric: &'static str,
-    /// Restricts the rule to samples with this label value. `!a|b` matches all values except `a`
-    /// and `b`.
-    pub label: Option<(&'static str, &'static str)>,
-    /// The condition.
-    pub condition: Condition,
-    /// How many minutes the condition must hold before Prometheus fires the alert.
-    pub minutes: u32,
-    /// What is wrong. `{label}` is replaced by the label's value, and in `roomcast status` "this
-    /// node" is replaced by the node's id.
-    pub what: &'static str,
-    /// What the operator can do about it.
-    pub help: &'static str,
-    /// The manual page with details, relative to `docs/`.
-    pub see: &'static str,
-    /// Returns the sentences that name the nodes, groups or addresses concerned.
-    pub(super) details: fn(&Evidence<'_>) -> Vec<String>,
-    /// Rules that can hold on any node as a consequence of this one.
-    pub effects: &'static [&'static str],
-    /// Rules that can hold on the same node as a consequence of this one.
-    pub local_effects: &'static [&'static str],
-}
-
-const fn rule(name: &'static str, metric: &'static str, condition: Condition) -> Rule {
-    Rule {
-        name,
-        level: Level::Error,
-        metric,
-        label: None,
-        condition,
-        minutes: 1,
-        what: "",
-        help: "",
-        see: "",
-        details: details::none,
-        effects: &[],
-        local_effects: &[],
-    }
-}
+use super::{Condition, Level, Rule, Scope, rule};
+use crate::diagnostics::{details, overload, service};
 
 /// The effects of anything that can leave a group without a working majority.
-const STALLS_GROUPS: &[&str] = &["MembershipChangePending", "NoLeader"];
+const STALLS_GROUPS: &[&str] = &[
+    "MembershipChangePending",
+    "NoLeader",
+    "ConnectsFailing",
+    "PublishesFailing",
+];
 /// The effects on a node that cannot serve.
 const STOPS_NODE: &[&str] = &["NoLeader", "NotReady"];
+/// The effects of anything that rejects the requests of clients.
+const FAILS_REQUESTS: &[&str] = &["ConnectsFailing", "PublishesFailing"];
 /// The advice for both rules about a second cluster.
 const TWO_CLUSTERS_HELP: &str = "move the data directories of the younger cluster's nodes aside \
     and restart those nodes, so that they join the older cluster; if the address was reassigned \
     to another cluster on purpose, remove that member (`roomcast remove-node`) or seed";
+/// The advice for both rules about failing requests.
+const OUTAGE_HELP: &str = "run `roomcast status`, which names the namespaces and the cause";
+/// The advice for both rules about a certificate.
+const CERTIFICATE_HELP: &str =
+    "write a new certificate to the certificate file; the node reloads it automatically";
 
 /// All rules, the worst first. A cause comes before its effects.
 pub(crate) const RULES: &[Rule] = &[
     Rule {
+        level: Level::Error,
         what: "a replica's state differs from that of the other nodes: acknowledged events were \
              lost elsewhere",
         help: "stop the node that reports this and keep its disk, then replace the node",
@@ -108,6 +40,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "events are lost, because no member has an intact copy: their readers are told \
              of a gap",
         help: "check the disks of all members; `roomcast status` and the server log name the \
@@ -121,6 +55,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "damaged disks may have lost the last writes before the nodes stopped: readers are \
              told of a gap",
         help: "check the disks, and repeat the last writes that are missing; this alert ends after \
@@ -134,6 +70,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
@@ -146,6 +84,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "a node of another cluster responds at the address of a member or seed",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
@@ -158,6 +98,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "the last good backup is older than backup-max-age, or none was made in that time",
         help: "check the log of the job that makes the backups, and run it again",
         see: "guides/disks.md#scheduled-backups",
@@ -169,6 +111,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
         what: "Prometheus cannot scrape any node",
         help: "start the nodes, or fix the network path from Prometheus to their API ports",
         see: "reference/alerts.md",
@@ -194,6 +137,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("DiskFull", "roomcast_log_space_low", Condition::Above(0.0))
     },
     Rule {
+        scope: Scope::AnyNode,
         what: "node {node} does not respond",
         help: "check the node's server log and restart it; if its disk is lost, replace it with a \
              new node",
@@ -217,6 +161,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
         what: "a file in the data directory is damaged and not repaired yet",
         help: "a repair normally takes less than a minute; it needs a quorum and free disk space",
         see: "guides/disks.md#damaged-files",
@@ -230,7 +175,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "this node lacks retained events, so they have fewer copies than usual",
         help: "the node fetches them after a snapshot install or a repair; that needs free disk \
              space and a running member that has them",
@@ -243,7 +187,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "this node has found damaged data on its disk",
         help: "the node repairs its files from the other nodes; check the disk's health, and \
              replace the node if the damage recurs",
@@ -256,7 +199,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "round trips between nodes exceed the peer-round-trip setting: elections may fail",
         help: "raise peer-round-trip on all nodes, or fix the network between them",
         see: "guides/monitoring.md#round-trips",
@@ -270,6 +212,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::EveryNode,
         what: "no quorum: at most half of the voters respond, so nothing can be published",
         help: "start the voters that do not respond",
         see: "guides/disks.md#when-a-majority-is-lost",
@@ -282,7 +226,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "a membership change has not finished: the cluster may tolerate fewer failures",
         help: "a change normally finishes within seconds; until it does, keep all members running \
              and do not remove any",
@@ -312,10 +256,11 @@ pub(crate) const RULES: &[Rule] = &[
         see: "guides/networking.md#load-balancer",
         minutes: 5,
         details: details::not_ready,
+        effects: &["NoNodeReady"],
         ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "the cluster has two voters: it stops if either one fails",
         help: "add a third node",
         see: "guides/cluster.md#members",
@@ -323,11 +268,12 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("TwoVoters", "roomcast_voters", Condition::Equal(2.0))
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "a gateway does not respond: its clients get no events until they reconnect",
         help: "restart the gateway, or fix the network between it and the members",
         see: "guides/monitoring.md#lost-gateways",
         details: details::gateway_down,
+        effects: &["NoNodeReady"],
         ..rule(
             "GatewayDown",
             "roomcast_gateways_lost",
@@ -346,12 +292,30 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
+        label: Some(("resource", "state")),
+        what: "the replicated state takes more than 60% of its memory: from 67%, the largest \
+             namespace's events and sessions can be rejected",
+        help: "give all members more memory, or retain fewer events; `roomcast status` names the \
+             largest namespace",
+        see: "guides/overload.md#the-memory-limit",
+        minutes: 5,
+        effects: FAILS_REQUESTS,
+        details: overload::details,
+        ..rule(
+            "StateFilling",
+            "roomcast_resource_bytes",
+            // A lone namespace can fill two thirds of the state.
+            Condition::FractionAbove(0.6, "roomcast_resource_max_bytes"),
+        )
+    },
+    Rule {
         what: "the resource `{resource}` is scarce: work waits or is rejected as overloaded",
         help: "slow down the namespace that `roomcast status` names, or give the nodes more \
             memory, more CPU time or faster disks",
         see: "guides/overload.md#finding-the-cause",
         details: overload::details,
+        effects: FAILS_REQUESTS,
         ..rule(
             "Overloaded",
             "roomcast_overloads_total",
@@ -364,6 +328,7 @@ pub(crate) const RULES: &[Rule] = &[
         help: "add nodes or gateways, or raise sessions-max and the open file limit",
         see: "guides/cluster.md#gateways",
         minutes: 5,
+        effects: &["NoNodeReady"],
         ..rule(
             "SessionsNearLimit",
             "roomcast_sessions",
@@ -371,9 +336,13 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        scope: Scope::AnyNode,
         what: "clients are waiting for a backend that is not connected",
         help: "start the backend that serves their namespace, and check its log",
         see: "reference/grpc.md#when-no-backend-is-connected",
+        effects: FAILS_REQUESTS,
+        // This outlasts the increase that one restart of a backend causes.
+        minutes: 6,
         ..rule(
             "BackendAway",
             "roomcast_backend_waits_total",
@@ -381,22 +350,31 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        scope: Scope::AnyNode,
         label: Some(("result", "no_namespace")),
         what: "clients are rejected because no backend or handler serves their namespace: they do \
              not reconnect automatically",
-        help: "start the namespace's backend, or correct the namespace name in the clients",
+        help: "start the backend of the namespace that `roomcast status` names, or correct the name \
+             in the clients",
         see: "reference/grpc.md#when-no-backend-is-connected",
+        minutes: 10,
+        details: details::unserved,
         ..rule(
             "NamespaceUnserved",
             "roomcast_connects_total",
-            Condition::Increased(0.0),
+            // Any host on the internet can cause a few.
+            Condition::Increased(10.0),
         )
     },
     Rule {
+        scope: Scope::AnyNode,
         label: Some(("outcome", "failed")),
         what: "webhook calls to an application are failing",
         help: "check the application's log, and whether it responds within webhook-deadline",
         see: "guides/webhooks.md",
+        effects: FAILS_REQUESTS,
+        // This outlasts the increase that one failure causes.
+        minutes: 6,
         ..rule(
             "WebhookFailing",
             "roomcast_webhooks_total",
@@ -404,8 +382,64 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "the certificate of the {port} port expires within a week, or has expired",
-        help: "write a new certificate to the certificate file; the node reloads it automatically",
+        level: Level::Error,
+        scope: Scope::EveryNode,
+        earlier_metric: Some("roomcast_ready"),
+        what: "no node accepts new clients",
+        help: "start the nodes or gateways that serve clients; if they are running, `roomcast \
+             status` shows why they are not ready or reject handshakes",
+        see: "guides/monitoring.md#critical-alerts",
+        details: service::not_accepting,
+        ..rule(
+            "NoNodeReady",
+            "roomcast_accepting_clients",
+            Condition::Unset,
+        )
+    },
+    Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
+        label: Some(("operation", "connect")),
+        what: "clients cannot connect to at least one namespace",
+        help: OUTAGE_HELP,
+        see: "guides/monitoring.md#critical-alerts",
+        details: service::failing,
+        ..rule(
+            "ConnectsFailing",
+            "roomcast_failing_namespaces",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
+        label: Some(("operation", "!connect")),
+        what: "events cannot be published, or passed to the application, in at least one namespace",
+        help: OUTAGE_HELP,
+        see: "guides/monitoring.md#critical-alerts",
+        details: service::failing,
+        ..rule(
+            "PublishesFailing",
+            "roomcast_failing_namespaces",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
+        what: "the certificate of the {port} port has expired: new connections to it fail",
+        help: CERTIFICATE_HELP,
+        see: "guides/networking.md#replacing-a-certificate",
+        local_effects: &["CertificateExpires"],
+        ..rule(
+            "CertificateExpired",
+            "roomcast_certificate_remaining_seconds",
+            Condition::Below(0.0),
+        )
+    },
+    Rule {
+        what: "the certificate of the {port} port expires within a week",
+        help: CERTIFICATE_HELP,
         see: "guides/networking.md#replacing-a-certificate",
         ..rule(
             "CertificateExpires",
@@ -427,7 +461,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "a split is unfinished: the namespaces that are moving accept no clients or events",
         help: "`roomcast namespace list` names them; run `roomcast split finish` or `roomcast \
              split abandon` with the old cell in `--api`",
@@ -440,7 +475,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "a change of retention hides events: they are deleted when its grace period ends",
         help: "to restore the events, put the previous retention settings back; to delete them \
              now, run `roomcast config confirm`",
@@ -453,7 +488,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "access settings differ between nodes: a client's permissions depend on its node",
         help: "unless a change is still rolling out, give every node the same value of the \
              setting that `roomcast status` names",
@@ -467,7 +502,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "the changed file for {key} is invalid: its previous contents stay in effect only \
              until the node restarts",
         help: "look up the error in the node's server log, and correct the file before the node \
@@ -480,6 +514,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        level: Level::Error,
+        scope: Scope::AnyNode,
         what: "this node has no keys of the token provider {issuer}: clients with its tokens \
              cannot connect",
         help: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, \
@@ -493,6 +529,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        scope: Scope::AnyNode,
         label: Some(("outcome", "later")),
         what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
         help: "check that the nodes can reach the URLs in jwt-issuers",
@@ -505,7 +542,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "this node cannot fetch the keys of the token provider {issuer}",
         help: "look up the reason in the node's server log; keys expire one hour after a node \
              last fetched them",
@@ -518,7 +554,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "free disk space is less than twice the reserve",
         help: "free space on the data directory's disk before the node starts to reject writes",
         see: "guides/disks.md#full-disks",
@@ -530,8 +565,8 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
+        scope: Scope::AnyNode,
         label: Some(("outcome", "!verified|later")),
-        level: Level::Warning,
         what: "client tokens are being rejected: {outcome}",
         help: "run `roomcast explain --refused` to list the rejections; for token_expired, have \
              clients pass `auth` as a function that fetches a fresh token",
@@ -544,7 +579,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "requests to the API port are being rejected: token {token}, {reason}",
         help: "give the API client a token with the scope that it needs",
         see: "reference/http.md#tokens",
@@ -555,7 +589,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "a retention limit evicts events that are younger than resume-window: clients in \
              the busiest rooms may fail to recover their sessions",
         help: "raise retention-count and retention-bytes, or shorten resume-window; the server \
@@ -568,7 +602,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "a retention limit evicts events that retention-by-room should retain",
         help: "raise retention-count and retention-bytes; the server log names the namespace",
         see: "guides/settings.md#retention-for-specific-rooms",
@@ -579,7 +613,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
+        scope: Scope::AnyNode,
         what: "keys-max evicts idempotency keys that are younger than key-window: a late retry \
              can publish an event twice",
         help: "raise keys-max, or shorten key-window; the server log names the namespace",
@@ -591,7 +625,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "an application handler panicked: {handler}",
         help: "look up the panic message in the node's server log",
         see: "guides/rust.md",
@@ -602,7 +635,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "clients are hitting a limit: {limit}",
         help: "check whether a client is misbehaving; if none is, raise the limit",
         see: "guides/overload.md#rate-limits",
@@ -614,7 +646,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "clients read events too slowly and have to catch up from the Raft log",
         help: "run `roomcast explain --slow` to list the slow clients",
         see: "guides/monitoring.md#why-an-event-did-not-arrive",
@@ -626,7 +657,6 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        level: Level::Warning,
         what: "this node's configuration differs from the cluster settings in effect",
         help: "run `roomcast status` to list the settings that differ, then use the same values on \
              every node; the most recent change is in effect",
@@ -639,31 +669,3 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
 ];
-
-impl Rule {
-    /// The rule with this name.
-    pub(super) fn named(name: &str) -> Option<&'static Self> {
-        RULES.iter().find(|rule| rule.name == name)
-    }
-
-    /// Whether the rule applies to a sample with these labels.
-    pub(super) fn matches_labels(&self, label: impl Fn(&str) -> Option<String>) -> bool {
-        let Some((name, value)) = self.label else {
-            return true;
-        };
-        let found = label(name).unwrap_or_default();
-        match value.strip_prefix('!') {
-            Some(others) => !others.split('|').any(|other| found == other),
-            None => found == value,
-        }
-    }
-
-    /// The `what` text with the node and the label values filled in.
-    pub(super) fn summary(&self, node: NodeName<'_>, labels: &[(String, String)]) -> String {
-        let mut text = node.as_subject_of(self.what);
-        for (name, value) in labels {
-            text = text.replace(&format!("{{{name}}}"), value);
-        }
-        text
-    }
-}
