@@ -6,6 +6,12 @@ export ROOMCAST_RETENTION_MIN=20m # the assertions read old events, however slow
 ### before-the-loss
 sed -i 's/30m/20m/' node?.toml
 practice_publish 2 first
+# Bad input: an unknown node, and a removal that would leave no majority.
+rejected() { if "$@"; then echo "not rejected: $*" >&2; return 1; fi; }
+rejected roomcast remove-node 9 --api 127.0.0.1:4001 --token-file tokens
+stop 3
+rejected roomcast remove-node 2 --api 127.0.0.1:4001 --token-file tokens
+start 3; ready 3
 
 ### replacing-a-node
 practice_status 1 '[.nodes[] | [.id, .votes]] == [[1, true], [2, true], [4, true]]'
@@ -17,8 +23,27 @@ practice_publish 1 third
 for n in 1 2 3; do practice_history $n "first second third"; done
 
 ### backup
+head -c -1 monday.backup > cut.backup
+rejected roomcast backup verify cut.backup
 practice_publish 2 discarded
 original=$(practice_api 1 status | jq .cluster_id)
+
+### interrupted-restore
+# A bad file and a killed command each leave a directory from which no empty cluster starts.
+rejected roomcast restore --config node1.toml --from cut.backup
+mkfifo slow
+roomcast restore --config node1.toml --from slow &
+restoring=$!
+exec 9> slow
+cat cut.backup >&9
+until [ -d data1/unfinished ]; do sleep 0.1; done
+kill -9 $restoring
+exec 9>&-
+wait $restoring || true
+status=0
+timeout 20 roomcast serve --config node1.toml || status=$?
+test $status != 0 && test $status != 124
+rm -r data1
 
 ### restore
 practice_publish 1 restored
@@ -28,6 +53,9 @@ restored=$(practice_api 1 status | jq .cluster_id)
 
 ### copies-of-disks
 practice_publish 1 uncopied
+# Bad input: a copy that was interrupted.
+cp -a copies/data2 partial && rm -r partial/log
+rejected roomcast recover --data-dir partial
 
 ### starting-from-a-copy
 practice_history 2 "first second third restored uncopied"
