@@ -86,6 +86,7 @@ async fn a_gateway_without_sessions_reads_what_a_member_reads() {
         "/v1/sockets?namespace=/",
         "/v1/members?room=r",
         "/v1/rooms?namespace=/",
+        "/v1/rooms?events=true",
         "/v1/history?room=r",
         "/v1/namespaces",
     ] {

@@ -79,6 +79,8 @@ pub enum Feature {
     Moderation,
     /// A status has the time at which it was set.
     StatusTimes,
+    /// Members respond to a query for the rooms that have events but no members.
+    RoomSizes,
 }
 
 impl Feature {
@@ -112,7 +114,8 @@ impl Feature {
             | Self::ExactRevocations
             | Self::PublishOrder
             | Self::Moderation
-            | Self::StatusTimes => 10,
+            | Self::StatusTimes
+            | Self::RoomSizes => 10,
         }
     }
 }

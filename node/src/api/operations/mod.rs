@@ -29,6 +29,7 @@ use std::sync::Arc;
 use http::Extensions;
 use roomcast_platform::late::Late;
 
+pub(crate) use self::read::RoomSizesPage;
 use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::socketio::{Code, Io, OperationError, Refusal, Target};

@@ -9,16 +9,25 @@ use roomcast_proto::api::{
     rooms_response::Room,
 };
 use roomcast_proto::offset::Offset;
-use roomcast_state::queries::{ListedSocket, RoomNames};
+use roomcast_state::queries::{ListedSocket, RoomNames, RoomSizes};
 use roomcast_state::{Event, Feature};
 use roomcast_types::limits;
 
 use super::{Operations, check_feature, check_lengths, check_names, to_refusal};
 use crate::api::messages;
-use crate::socketio::{HistoryFrom, HistoryQuery, Refusal};
+use crate::socketio::{HistoryFrom, HistoryQuery, Io, Refusal};
 
 /// The approximate size of a room member in a response, excluding its identity and data.
 const MEMBER_BYTES: usize = 128;
+
+/// A page of the rooms that have members or events.
+#[derive(Debug)]
+pub(crate) struct RoomSizesPage {
+    /// The name, the number of members and the number of events of each room.
+    pub(crate) rooms: Vec<(Arc<str>, usize, usize)>,
+    /// Empty on the last page.
+    pub(crate) next: String,
+}
 
 impl Operations {
     /// Returns a page of the sockets that match a target.
@@ -83,20 +92,12 @@ impl Operations {
 
     /// Returns a page of a namespace's rooms.
     pub(crate) async fn rooms(&self, request: RoomsRequest) -> Result<RoomsResponse, Refusal> {
-        let io = self.io(request.namespace)?;
-        let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
-        let query = RoomNames {
-            namespace: io.namespace().into(),
-            search: request.search,
-            after: Some(request.after).filter(|after| !after.is_empty()),
-            limit: limit + 1,
-        };
+        let io = self.io(request.namespace.clone())?;
+        let query = rooms_query(&io, &request)?;
+        let limit = query.limit - 1;
         let (_, mut rooms) = io.query(query).await?;
         io.take_turn(rooms.len() / 4).await;
-        let more = rooms.len() > limit;
-        rooms.truncate(limit);
-        let last = rooms.last().filter(|_| more);
-        let next = last.map_or_else(String::new, |(name, _)| name.to_string());
+        let next = end_page(&mut rooms, limit, |room| &room.0);
         let rooms = rooms.into_iter().map(|(name, count)| Room {
             name: name.to_string(),
             count: count as u64,
@@ -105,6 +106,18 @@ impl Operations {
             rooms: rooms.collect(),
             next,
         })
+    }
+
+    /// Like [`Self::rooms`], but with the rooms that have only events. Only HTTP offers this list.
+    pub(crate) async fn room_sizes(&self, request: RoomsRequest) -> Result<RoomSizesPage, Refusal> {
+        let io = self.io(request.namespace.clone())?;
+        let page = rooms_query(&io, &request)?;
+        let limit = page.limit - 1;
+        check_feature(&io, Feature::RoomSizes)?;
+        let (_, mut rooms) = io.query(RoomSizes { page }).await?;
+        io.take_turn(rooms.len() / 4).await;
+        let next = end_page(&mut rooms, limit, |room| &room.0);
+        Ok(RoomSizesPage { rooms, next })
     }
 
     /// Returns a page of a room's history.
@@ -168,6 +181,24 @@ impl Operations {
         let event = event.map_err(|error| to_refusal(&io, error, "the event cannot be read"))?;
         event.map(logged).ok_or_else(messages::no_such_event)
     }
+}
+
+/// The query reads one room more than the page has, which shows whether another page follows.
+fn rooms_query(io: &Io, request: &RoomsRequest) -> Result<RoomNames, Refusal> {
+    Ok(RoomNames {
+        namespace: io.namespace().into(),
+        search: request.search.clone(),
+        after: Some(request.after.clone()).filter(|after| !after.is_empty()),
+        limit: messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)? + 1,
+    })
+}
+
+/// Cuts the rooms to `limit`, and returns the page's `next`.
+fn end_page<T>(rooms: &mut Vec<T>, limit: usize, name: impl Fn(&T) -> &Arc<str>) -> String {
+    let has_more = rooms.len() > limit;
+    rooms.truncate(limit);
+    let last = rooms.last().filter(|_| has_more);
+    last.map_or_else(String::new, |room| name(room).to_string())
 }
 
 fn logged((offset, event): (Offset, Event)) -> Logged {

@@ -113,6 +113,48 @@ async fn an_event_on_behalf_of_a_user_is_read_with_that_user_and_the_origin_of_t
 }
 
 #[tokio::test]
+async fn rooms_without_members_are_listed_on_request_until_their_events_are_deleted() {
+    let (node, _, operations) = start().await;
+    let mut offsets = Vec::new();
+    for room in ["a", "b", "b", "c", "d"] {
+        let request = api::PublishRequest {
+            target: Some(api::Target {
+                rooms: vec![room.into()],
+                except: Vec::new(),
+            }),
+            event: Some(api::Event {
+                name: "note".into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        offsets.push(operations.publish(request).await.unwrap().offset);
+    }
+    let deletion = DeleteEventRequest {
+        offset: offsets[3].clone(),
+        ..Default::default()
+    };
+    operations.delete_event(deletion).await.unwrap();
+    let request = |search: &str, after: &str| api::RoomsRequest {
+        search: search.into(),
+        after: after.into(),
+        limit: 2,
+        ..Default::default()
+    };
+    assert_eq!(operations.rooms(request("", "")).await.unwrap().rooms, []);
+    for (search, after, rooms, next) in [
+        ("", "", &[("a", 0, 1), ("b", 0, 2)][..], "b"),
+        ("", "b", &[("d", 0, 1)], ""),
+        ("B", "", &[("b", 0, 2)], ""),
+    ] {
+        let page = operations.room_sizes(request(search, after)).await.unwrap();
+        let listed = Vec::from_iter(page.rooms.iter().map(|it| (&*it.0, it.1, it.2)));
+        assert_eq!((&*listed, &*page.next), (rooms, next));
+    }
+    node.end().await;
+}
+
+#[tokio::test]
 async fn a_deleted_event_is_in_no_history_and_no_replay() {
     let (node, io, operations) = start().await;
     let first = io.to("r").emit("first", ()).await.unwrap();

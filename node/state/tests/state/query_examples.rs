@@ -198,6 +198,8 @@ fn only_a_list_that_visits_many_items_is_a_long_scan() {
             limit: 1,
         };
         assert_eq!(queries::is_long_scan(&cell.state, &query.encode()), is_long);
+        let query = queries::RoomSizes { page: query };
+        assert_eq!(queries::is_long_scan(&cell.state, &query.encode()), is_long);
     }
     for (names, is_long) in [(1, false), (100, true)] {
         let query = queries::Sockets {

@@ -390,15 +390,14 @@ macro_rules! each_query {
                     limit,
                 },
             );
-            $check(
-                state,
-                &RoomNames {
-                    namespace: namespace(),
-                    search: search(),
-                    after: None,
-                    limit,
-                },
-            );
+            let page = RoomNames {
+                namespace: namespace(),
+                search: search(),
+                after: None,
+                limit,
+            };
+            $check(state, &page);
+            $check(state, &RoomSizes { page });
             let (namespace, room) = (namespace(), room());
             $check(
                 state,

@@ -176,7 +176,10 @@ pub(super) async fn rooms(
     Permitted(operations): Permitted,
     raw_query: RawQuery,
 ) -> JsonResult<responses::Rooms> {
-    respond(operations.rooms(query::rooms(raw_query)?).await)
+    match query::rooms(raw_query)? {
+        (request, false) => respond(operations.rooms(request).await),
+        (request, true) => respond(operations.room_sizes(request).await),
+    }
 }
 
 pub(super) async fn history(

@@ -45,7 +45,8 @@ pub(super) fn revocations(given: RawQuery) -> Result<api::RevocationsRequest, Ht
     Ok(request)
 }
 
-pub(super) fn rooms(given: RawQuery) -> Result<api::RoomsRequest, HttpError> {
+/// Also returns whether the rooms without members are requested.
+pub(super) fn rooms(given: RawQuery) -> Result<(api::RoomsRequest, bool), HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::RoomsRequest {
         namespace: query.text("namespace")?,
@@ -53,8 +54,9 @@ pub(super) fn rooms(given: RawQuery) -> Result<api::RoomsRequest, HttpError> {
         limit: query.limit()?,
         search: query.text("search")?,
     };
+    let with_events = query.flag("events", false)?;
     query.end()?;
-    Ok(request)
+    Ok((request, with_events))
 }
 
 pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError> {

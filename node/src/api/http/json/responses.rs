@@ -9,6 +9,7 @@ use super::text::{Raw, encoded, non_empty, optional, raw};
 use crate::api::http::opt_in::OptIn;
 #[cfg(test)]
 use crate::api::http::tests::schemas;
+use crate::api::operations::RoomSizesPage;
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -199,6 +200,9 @@ struct Room {
     name: String,
     /// The number of members, including disconnected but recoverable ones.
     count: u64,
+    /// The number of retained events. Needs `events=true` and the header `Roomcast-Fields: all`.
+    #[serde(skip_serializing_if = "OptIn::is_omitted")]
+    events: OptIn<u64>,
 }
 
 #[derive(Serialize)]
@@ -412,6 +416,22 @@ impl From<api::RoomsResponse> for Rooms {
         let rooms = page.rooms.into_iter().map(|room| Room {
             name: room.name,
             count: room.count,
+            events: OptIn::optional(None),
+        });
+        Self {
+            ok: true,
+            rooms: rooms.collect(),
+            next: non_empty(page.next),
+        }
+    }
+}
+
+impl From<RoomSizesPage> for Rooms {
+    fn from(page: RoomSizesPage) -> Self {
+        let rooms = page.rooms.into_iter().map(|(name, members, events)| Room {
+            name: name.to_string(),
+            count: members as u64,
+            events: OptIn::new(|| events as u64),
         });
         Self {
             ok: true,

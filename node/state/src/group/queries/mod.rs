@@ -45,7 +45,7 @@ pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
 pub use rooms::{
     ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
-    RoomMembers, RoomNames, RoomUpdate, RosterMember, room_bucket,
+    RoomMembers, RoomNames, RoomSizes, RoomUpdate, RosterMember, room_bucket,
 };
 pub use rosters::{ChangedRoster, NamespaceChanges, RosterChanges, WatchedRooms};
 pub use scans::{is_long_scan, may_scan};
@@ -193,6 +193,7 @@ queries! {
     13 => HistoryBefore: HistoryPage,
     14 => Stream: StreamPage,
     15 => FindEvent: Option<FoundEvent>,
+    16 => RoomSizes: Vec<(Arc<str>, usize, usize)>,
     64 => RoomChanges: RoomUpdate,
     65 => ChangedMembers: Option<Vec<SocketId>>,
     66 => ChangedRooms: Option<Vec<u64>>,

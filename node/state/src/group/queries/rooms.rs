@@ -14,6 +14,7 @@ use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
 use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
 use crate::records::LifecycleKind;
+use crate::rooms::RoomState;
 use crate::sessions::{Member, Session, Status};
 
 /// The most lifecycle records that are searched for the changes of one room: this number, plus
@@ -66,15 +67,27 @@ impl GroupState {
         after: Option<&str>,
         limit: usize,
     ) -> Vec<(Arc<str>, usize)> {
-        let search = search.to_lowercase();
-        let Some(namespace) = self.namespaces.get(namespace) else {
-            return Vec::new();
-        };
-        let rooms = namespace.rooms.after(after);
-        let shown = rooms.filter(|(_, room)| !room.private && !room.members.is_empty());
-        let found = shown.filter(|(name, _)| contains_ignore_case(name, &search));
+        let has_members = |room: &RoomState| !room.members.is_empty();
+        let found = self.find_rooms(namespace, search, after, has_members);
         let counted = found.map(|(name, room)| (Arc::clone(name), room.members.len()));
         counted.take(limit).collect()
+    }
+
+    /// Iterates over the rooms after a name that `is_listed` accepts and whose name contains
+    /// `search`. The sockets' private rooms are excluded.
+    fn find_rooms(
+        &self,
+        namespace: &str,
+        search: &str,
+        after: Option<&str>,
+        is_listed: impl Fn(&RoomState) -> bool,
+    ) -> impl Iterator<Item = &(Arc<str>, RoomState)> {
+        let search = search.to_lowercase();
+        let namespace = self.namespaces.get(namespace);
+        let rooms = namespace.map(|it| it.rooms.after(after));
+        rooms.into_iter().flatten().filter(move |(name, room)| {
+            !room.private && is_listed(room) && contains_ignore_case(name, &search)
+        })
     }
 }
 
@@ -303,6 +316,31 @@ impl RoomNames {
     pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize)> {
         let after = self.after.as_deref();
         state.search_rooms(&self.namespace, &self.search, after, self.limit)
+    }
+}
+
+/// Like [`RoomNames`], but also lists the rooms that have replayable events and no members. Each
+/// room has its number of members and its number of events. Needs `Feature::RoomSizes`.
+#[derive(Debug, Clone)]
+pub struct RoomSizes {
+    pub page: RoomNames,
+}
+
+wire_struct! { RoomSizes { page } }
+
+impl RoomSizes {
+    pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize, usize)> {
+        let page = &self.page;
+        let is_used = |room: &RoomState| !room.members.is_empty() || room.track.len() > 0;
+        let found = state.find_rooms(
+            &page.namespace,
+            &page.search,
+            page.after.as_deref(),
+            is_used,
+        );
+        let sizes =
+            found.map(|(name, room)| (Arc::clone(name), room.members.len(), room.track.len()));
+        sizes.take(page.limit).collect()
     }
 }
 
