@@ -129,7 +129,13 @@ async fn any_node_reports_the_status_of_its_peers_and_names_a_dead_one() {
     let unknown = http::get(apis[0], "/v1/status?node=7").await.unwrap();
     assert_eq!(unknown.status, 400, "{}", unknown.body);
     wait_json(apis[0], "/v1/problems", |all| all["problems"] == json!([])).await;
-    assert!(run(apis[0], &["status"]).await.starts_with("all is well\n"));
+    let text = run(apis[0], &["status"]).await;
+    assert!(text.starts_with("all is well\n"), "{text}");
+    assert!(text.contains("% of its limit of "), "{text}");
+    assert!(text.contains("last good backup: none recorded"), "{text}");
+    let has_uptime = |line: &&str| line.split_whitespace().nth(2).is_some_and(|it| it != "-");
+    let voters = text.lines().filter(|line| line.contains("  voter  "));
+    assert_eq!(voters.filter(has_uptime).count(), 3, "{text}");
 
     cluster.nodes[2].kill9().unwrap();
     let killed = Instant::now();

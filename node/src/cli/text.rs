@@ -20,7 +20,11 @@ pub(super) fn escape_strings(value: &mut Value) {
 /// The approximate age of a timestamp in Unix milliseconds.
 pub(super) fn age(since_ms: u64) -> String {
     let then = Duration::from_millis(since_ms);
-    let seconds = unix_time().saturating_sub(then).as_secs();
+    duration(unix_time().saturating_sub(then).as_secs())
+}
+
+/// An approximate duration.
+pub(super) fn duration(seconds: u64) -> String {
     match seconds {
         0..120 => format!("{seconds} s"),
         120..7_200 => format!("{} min", seconds / 60),

@@ -21,6 +21,8 @@ enum Source {
     Milliseconds(&'static str, f64),
     /// The rate of a counter of CPU milliseconds, as a percentage of one core.
     Percent(&'static str),
+    /// The replicated state's size, as a percentage of its limit.
+    StateUse,
 }
 
 const PLOTS: &[(&str, Source)] = &[
@@ -59,6 +61,7 @@ const PLOTS: &[(&str, Source)] = &[
         Source::Percent("roomcast_cpu_milliseconds_total"),
     ),
     ("memory_bytes", Source::Now("roomcast_memory_bytes")),
+    ("state_percent", Source::StateUse),
 ];
 
 /// The gauges whose current value is reported, as JSON key and metric name.
@@ -72,6 +75,14 @@ const NOW: &[(&str, &str)] = &[
     ("sessions_max", "roomcast_sessions_max"),
     ("catching_up", "roomcast_catching_up_sockets"),
     ("peers_up", "roomcast_peer_up"),
+    ("backup_age_seconds", "roomcast_backup_age_seconds"),
+    ("backup_overdue", "roomcast_backup_overdue"),
+];
+
+/// Like [`NOW`], for the samples with the label `resource="state"`: the size and the limit.
+const STATE: [(&str, &str); 2] = [
+    ("state_bytes", "roomcast_resource_bytes"),
+    ("state_max_bytes", "roomcast_resource_max_bytes"),
 ];
 
 /// The samples of the last hour.
@@ -123,6 +134,7 @@ impl Series {
             let old = values.len().saturating_sub(last);
             (*name, values.iter().skip(old).copied().collect())
         });
+        let state = STATE.map(|(name, metric)| (name, of_state(now, metric)));
         let now = NOW.iter().map(|(name, metric)| (*name, now.sum(metric)));
         SeriesReport {
             node,
@@ -134,9 +146,15 @@ impl Series {
                 until_ms => until_ms,
             },
             series: plots.collect(),
-            now: now.collect(),
+            now: now.chain(state).collect(),
         }
     }
+}
+
+fn of_state(now: &Reading, metric: &str) -> Option<f64> {
+    let mut samples = now.of_metric(metric);
+    let found = samples.find(|sample| sample.label("resource") == Some("state"));
+    found.map(|sample| sample.value)
 }
 
 /// Rounds to three decimal places, which is more than a plot shows.
@@ -158,6 +176,10 @@ impl Source {
                 Some(rates.sum())
             }
             Self::Percent(metric) => grown(metric).map(|ms_per_second| ms_per_second / 10.0),
+            Self::StateUse => {
+                let [used, max] = STATE.map(|(_, metric)| of_state(now, metric));
+                Some(100.0 * used? / max.filter(|max| *max > 0.0)?)
+            }
             Self::Milliseconds(metric, quantile) => {
                 quantile_between(before, now, metric, quantile).map(|seconds| seconds * 1000.0)
             }
@@ -232,6 +254,33 @@ mod tests {
         assert_eq!(report.series["commit_p50_ms"], [Some(1.5)]);
         assert_eq!(report.series["sockets"], [None]);
         assert_eq!(report.series["sync_p99_ms"], [None], "nothing was written");
+    }
+
+    #[test]
+    fn the_state_is_measured_against_its_own_limit() {
+        let (before, now) = readings(
+            "",
+            "roomcast_resource_bytes{resource=\"reads\"} 7\n\
+             roomcast_resource_bytes{resource=\"state\"} 30\n\
+             roomcast_resource_max_bytes{resource=\"reads\"} 10\n\
+             roomcast_resource_max_bytes{resource=\"state\"} 40\n",
+        );
+        let mut series = Series::default();
+        series.add(&before, &before, 1);
+        series.add(&before, &now, 2);
+        let report = series.report(1, usize::MAX, &now, Totals::default());
+        assert_eq!(report.series["state_percent"], [None, Some(75.0)]);
+        assert_eq!(report.now["state_bytes"], Some(30.0));
+        assert_eq!(report.now["state_max_bytes"], Some(40.0));
+    }
+
+    #[test]
+    fn the_backup_has_an_age_only_if_one_is_recorded() {
+        for (value, age) in [("90", Some(90.0)), ("NaN", None)] {
+            let (_, now) = readings("", &format!("roomcast_backup_age_seconds {value}\n"));
+            let report = Series::default().report(1, 0, &now, Totals::default());
+            assert_eq!(report.now["backup_age_seconds"], age);
+        }
     }
 
     #[test]

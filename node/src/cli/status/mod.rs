@@ -1,8 +1,12 @@
 //! `roomcast status`: prints the cluster's problems with advice, and then the status of one node.
 //!
 //! - `problems`: formats the problems and derives the exit code.
+//! - `usage`: reads each node's uptime and resources, and formats the state and the last backup.
+//! - `nodes`: the tables of members and of gateways.
 
+mod nodes;
 mod problems;
+mod usage;
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -11,10 +15,11 @@ use roomcast_cluster::SettingInForce;
 use serde::Deserialize;
 
 use self::problems::{exit_code, format_problems};
+use self::usage::{UsageReader, Usages};
 use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::text::{age, push};
-use crate::api::http::{GatewayReport, GroupReport, NamespaceReport, NodeReport};
+use crate::api::http::{GroupReport, NamespaceReport, NodeReport};
 use crate::diagnostics::{NodeHost, Problems, RoundTrip, percent_encode};
 
 /// The refresh interval of `--watch`.
@@ -68,11 +73,12 @@ pub(super) struct StatusOutput {
 
 /// Runs `roomcast status`. With `--watch` it prints repeatedly until its output is closed.
 pub(super) async fn run(args: &Args) -> Result<StatusOutput, OperatorError> {
+    let mut usage = UsageReader::default();
     if !args.watch {
-        return fetch(args).await;
+        return fetch(args, &mut usage).await;
     }
     loop {
-        let text = match fetch(args).await {
+        let text = match fetch(args, &mut usage).await {
             Ok(output) => output.text,
             // Keep watching: the node may be restarting.
             Err(error @ OperatorError::Request(_)) => error.to_string(),
@@ -89,7 +95,7 @@ pub(super) async fn run(args: &Args) -> Result<StatusOutput, OperatorError> {
     }
 }
 
-async fn fetch(args: &Args) -> Result<StatusOutput, OperatorError> {
+async fn fetch(args: &Args, usage: &mut UsageReader) -> Result<StatusOutput, OperatorError> {
     let client = &args.client;
     let mut path = "/v1/status?".to_owned();
     if args.hash {
@@ -124,14 +130,21 @@ async fn fetch(args: &Args) -> Result<StatusOutput, OperatorError> {
     let text = match args.json {
         true => format!("{value:#}"),
         false => {
-            let table = table(&client.decode(value)?);
+            let response: StatusResponse = client.decode(value)?;
+            let table = match usage.read(client, &response.node).await {
+                Ok(usages) => table(&response, &usages),
+                Err(why) => {
+                    let table = table(&response, &Usages::new());
+                    format!("{table}\nuptime, memory, disk, state and backup are unknown: {why}")
+                }
+            };
             format!("{}\n{table}", format_problems(problems.as_ref()))
         }
     };
     Ok(StatusOutput { text, exit_code })
 }
 
-fn table(response: &StatusResponse) -> String {
+fn table(response: &StatusResponse, usages: &Usages) -> String {
     let node = &response.node;
     let mut text = format!(
         "node {} of cluster {}, version {}",
@@ -145,9 +158,10 @@ fn table(response: &StatusResponse) -> String {
         (Some(reason), false) => push(&mut text, format_args!(", not ready: {reason}")),
         (None, false) => text.push_str(", not ready"),
     }
-    nodes(&mut text, node, &response.hosts);
+    usage::summary(&mut text, node, usages);
+    nodes::members(&mut text, node, &response.hosts, usages);
     round_trips(&mut text, node, &response.round_trips);
-    gateways(&mut text, &node.gateways, &response.hosts);
+    nodes::gateways(&mut text, &node.gateways, &response.hosts, usages);
     groups(&mut text, &node.groups);
     settings(&mut text, &node.settings);
     for backend in &node.backends {
@@ -174,36 +188,6 @@ fn table(response: &StatusResponse) -> String {
     text
 }
 
-fn nodes(text: &mut String, node: &NodeReport, hosts: &[NodeHost]) {
-    if node.nodes.is_empty() {
-        return;
-    }
-    let addresses = node.nodes.iter().map(|peer| peer.address.len());
-    let width = addresses.max().unwrap_or(0).max("address".len());
-    push(
-        text,
-        format_args!("\nnode  {:width$}  last contact", "address"),
-    );
-    for peer in &node.nodes {
-        let contact = match peer.last_contact_ms {
-            _ if peer.id == node.node_id => "this node".to_owned(),
-            Some(ms) => format!("{}.{} s ago", ms / 1000, ms % 1000 / 100),
-            None => "never".to_owned(),
-        };
-        let (id, address) = (peer.id, &peer.address);
-        push(text, format_args!("\n{id:>4}  {address:width$}  {contact}"));
-        if !peer.votes {
-            text.push_str(", learner (no vote)");
-        }
-        if let Some(known) = hosts.iter().find(|it| it.node == id) {
-            push(text, format_args!(", host {}", known.host));
-        }
-        if let Some(error) = &peer.error {
-            push(text, format_args!(", unreachable: {error}"));
-        }
-    }
-}
-
 /// One line for each member, and one for the node that was asked if it is a gateway.
 fn round_trips(text: &mut String, node: &NodeReport, all: &[RoundTrip]) {
     for trips in all.chunk_by(|a, b| a.from == b.from) {
@@ -219,31 +203,6 @@ fn round_trips(text: &mut String, node: &NodeReport, all: &[RoundTrip]) {
         );
         if let Some(max_ms) = max_ms {
             push(text, format_args!(" (peer-round-trip is {max_ms} ms)"));
-        }
-    }
-}
-
-fn gateways(text: &mut String, gateways: &[GatewayReport], hosts: &[NodeHost]) {
-    if gateways.is_empty() {
-        return;
-    }
-    let addresses = gateways.iter().map(|gateway| gateway.address.len());
-    let width = addresses.max().unwrap_or(0).max("address".len());
-    push(
-        text,
-        format_args!("\ngateway  {:width$}  connected", "address"),
-    );
-    if hosts.iter().any(|it| it.gateway) {
-        text.push_str("  host");
-    }
-    for gateway in gateways {
-        let (id, address, connected) = (gateway.id, &gateway.address, gateway.connected);
-        push(
-            text,
-            format_args!("\n{id:>7}  {address:width$}  {connected:>9}"),
-        );
-        if let Some(known) = hosts.iter().find(|it| it.node == id) {
-            push(text, format_args!("  {}", known.host));
         }
     }
 }
@@ -333,16 +292,17 @@ mod tests {
             "namespace": { "name": "/", "group": 0, "leader": null },
         });
         assert_eq!(
-            table(&serde_json::from_value(response).unwrap()),
+            table(&serde_json::from_value(response).unwrap(), &Usages::new()),
             "node 2 of cluster c1, version 0.1.0, zone z, not ready: no quorum\n\
-             node  address         last contact\n   \
-                1  a.example:5001  32.1 s ago, unreachable: Connection refused\n   \
-                2  b:5001          this node\n   \
-                3  c:5001          0.0 s ago, host chat-2\n\
+             node  role   uptime  memory  disk free  last contact  address         host\n   \
+                1  voter       -       -          -  32.1 s ago    a.example:5001\n   \
+                2  voter       -       -          -  this node     b:5001\n   \
+                3  voter       -       -          -  0.0 s ago     c:5001          chat-2\n\
+             node 1 is unreachable: Connection refused\n\
              round trips from node 2: 220.0 ms to node 1, 0.3 ms to node 3 \
              (peer-round-trip is 100 ms)\n\
-             gateway  address  connected  host\n\
-             9437184  g:5001         120  edge\n\
+             gateway  uptime  memory  connected  address  host\n\
+             9437184       -       -        120  g:5001   edge\n\
              group  leader  term  applied  first  connected  recoverable  hash\n    \
                  0       -     3       12      1          2            1  00ff\n\
              setting retention is 30m, set by node 1; this node's configuration has 10m\n\
@@ -362,7 +322,7 @@ mod tests {
             }],
         });
         assert_eq!(
-            table(&serde_json::from_value(response).unwrap()),
+            table(&serde_json::from_value(response).unwrap(), &Usages::new()),
             "node 2 of cluster c1, version 0.1.0, ready\n\
              group  leader  term  applied  first  connected  recoverable\n    \
                  0       2     3       12      1          2            1"
