@@ -89,6 +89,11 @@ export interface Now {
   log_disk_bytes: number | null;
   sessions: number | null;
   sessions_max: number | null;
+  // Version 0.3.0 lacks these keys.
+  state_bytes?: number | null;
+  state_max_bytes?: number | null;
+  backup_age_seconds?: number | null;
+  backup_overdue?: number | null;
 }
 
 export interface Series {
@@ -98,6 +103,7 @@ export interface Series {
   until_ms: number;
   series: Record<string, Values>;
   now: Now;
+  totals: { uptime_s: number };
 }
 
 export interface Refused {
@@ -142,6 +148,7 @@ export interface Fence {
 export interface Room {
   name: string;
   count: number;
+  events?: number;
 }
 
 export interface Socket {

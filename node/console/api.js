@@ -110,6 +110,7 @@ async function refusal(response) {
 async function send(url, request) {
   const used = token();
   const headers = new Headers(request.headers);
+  headers.set("roomcast-fields", "all");
   if (used) headers.set("authorization", `Bearer ${used}`);
   /** @type {Response} */
   let response;

@@ -10,6 +10,7 @@ import { groups } from "./groups.js";
 import { wanted } from "./links.js";
 import { nodeName } from "./names.js";
 import { nodes } from "./nodes.js";
+import { overview } from "./overview.js";
 import { plots } from "./plots.js";
 import { showProblems } from "./problems.js";
 import { showRooms } from "./rooms.js";
@@ -28,7 +29,7 @@ function showCluster(place, _parameters, signal) {
   const show = () => {
     hour.draw();
     if (!cluster.status) return;
-    patch(above, nodes(cluster.status));
+    patch(above, [overview(cluster.status), ...nodes(cluster.status)]);
     patch(below, groups(cluster.status));
   };
   watch(show, signal);

@@ -3,7 +3,7 @@
 
 import { Refusal, read } from "./api.js";
 import { poll } from "./poll.js";
-import { merged } from "./series.js";
+import { merged, withStart } from "./series.js";
 
 const STATUS_MS = 2000;
 const NODES_MS = 10000;
@@ -13,6 +13,7 @@ const NODES_MS = 10000;
  * @property {import("./answers.js").Status} [status]
  * @property {import("./answers.js").Series} [series]
  * @property {import("./series.js").History} [history]
+ * @property {import("./series.js").Start[]} [starts] oldest first
  * @property {string} [error] why the node cannot be queried now
  */
 
@@ -85,6 +86,7 @@ async function readNode(id) {
     const series = await read("/v1/series", { node: id });
     about.series = series;
     about.history = merged(about.history, series);
+    about.starts = withStart(about.starts, series);
   } catch (error) {
     const why = refusal(error);
     // A token may lack some permissions, which says nothing about the node's health.

@@ -3,8 +3,9 @@
 
 import { drain } from "./actions.js";
 import { cluster } from "./cluster.js";
-import { drawn, element, note, section } from "./dom.js";
+import { element, note, section } from "./dom.js";
 import { nodeName, shortName, withHostNames } from "./names.js";
+import { bar, isRecent, uptimeMs } from "./overview.js";
 import { table } from "./table.js";
 import { bytes, count, known, lasted, milliseconds, percent } from "./words.js";
 
@@ -47,13 +48,14 @@ function standing({ member, about }) {
 function memory({ about }) {
   const { memory_bytes: used, memory_max_bytes: max } = about.series?.now ?? {};
   if (!used || !max || max > Number.MAX_SAFE_INTEGER) return bytes(used);
-  const part = Math.min(1, used / max);
-  const bar = drawn(
-    "svg",
-    { class: "bar", viewBox: "0 0 100 4", preserveAspectRatio: "none", "aria-hidden": "true" },
-    drawn("rect", { width: 100 * part, height: 4, class: part < NEARLY_FULL ? null : "full" }),
-  );
-  return element("span", {}, bytes(used), small(`of ${bytes(max)}`), bar);
+  return element("span", {}, bytes(used), small(`of ${bytes(max)}`), bar(used / max, NEARLY_FULL));
+}
+
+/** @param {Node} node */
+function uptime({ about }) {
+  const ms = uptimeMs(about);
+  if (ms === null) return "–";
+  return isRecent(ms) ? element("b", { class: "state away" }, lasted(ms)) : lasted(ms);
 }
 
 /** @param {Node} node */
@@ -66,7 +68,7 @@ function disk({ about }) {
     "span",
     {},
     free < ROOMY * reserve ? element("b", { class: "state away" }, words) : words,
-    small(`limit ${bytes(reserve)}, log ${bytes(now.log_disk_bytes)}`),
+    small(`reserve ${bytes(reserve)}, log ${bytes(now.log_disk_bytes)}`),
   );
 }
 
@@ -112,6 +114,7 @@ const drainButton = ({ id, member }) =>
 /** @type {import("./table.js").Column<Node>[]} */
 const FIGURES = [
   ["State", standing, "two"],
+  ["Uptime", uptime, "figure"],
   ["Connections", connections, "figure"],
   ["Memory", memory, "figure"],
   ["CPU", processor, "figure"],

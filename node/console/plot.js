@@ -1,6 +1,6 @@
 // @ts-check
-// A plot with one line per node over the last hour. It shows the values under the pointer, and
-// acts as a time slider for keyboard users.
+// A plot with one line per node over the last hour, a time axis, and a marker for each start of a
+// node. It shows the values under the pointer, and acts as a time slider for keyboard users.
 
 import { drawn, element, patch } from "./dom.js";
 import { count, lasted, time } from "./words.js";
@@ -10,6 +10,12 @@ const [WIDTH, HEIGHT] = [360, 100];
 const MARGIN = 3;
 // The number of samples that Page Up and Page Down move.
 const PAGE = 30;
+const MINUTE_MS = 60000;
+// The time axis uses the smallest of these intervals that gives at most TICKS_MAX labels.
+const TICK_MINUTES = [1, 2, 5, 10, 20];
+const TICKS_MAX = 4;
+// A label within this fraction of an edge would be cut off.
+const TICK_EDGE = 0.04;
 
 /** @typedef {import("./answers.js").Values} Values */
 
@@ -20,6 +26,7 @@ const PAGE = 30;
  * @property {string} colour a CSS class
  * @property {Values} values one for each time
  * @property {Values} [lower] drawn thin in the same colour
+ * @property {{at: number, since: number}[]} starts the node has no data from `since` until `at`
  */
 
 /**
@@ -35,6 +42,7 @@ const PAGE = 30;
  * @property {string} [hint]
  * @property {(value: number | null) => string} write
  * @property {boolean} [binary] the values are bytes
+ * @property {number} [limit] the scale always reaches this value
  * @property {(values: number[]) => number} sum aggregates the values of all nodes
  */
 
@@ -70,6 +78,56 @@ function path(values, top) {
   return text;
 }
 
+/**
+ * @param {number[]} times
+ * @param {number} ms
+ * @returns {number} the position of `ms` on the time axis, from 0 to 1
+ */
+function position(times, ms) {
+  const [from, to] = [times[0], times[times.length - 1]];
+  return Math.min(1, Math.max(0, (ms - from) / (to - from)));
+}
+
+/** @param {number[]} times returns round local times for the axis */
+function ticks(times) {
+  const [from, to] = [times[0], times[times.length - 1]];
+  const fits = (/** @type {number} */ minutes) => to - from < minutes * MINUTE_MS * TICKS_MAX;
+  const step = (TICK_MINUTES.find(fits) ?? Math.max(...TICK_MINUTES)) * MINUTE_MS;
+  const offset = new Date(to).getTimezoneOffset() * MINUTE_MS;
+  const first = Math.ceil((from - offset) / step) * step + offset;
+  return Array.from({ length: TICKS_MAX }, (_, index) => first + index * step)
+    .map((ms) => ({ x: position(times, ms), text: new Date(ms).toTimeString().slice(0, 5) }))
+    .filter(({ x }) => x > TICK_EDGE && x < 1 - TICK_EDGE);
+}
+
+/**
+ * @param {number} x from 0 to 1
+ * @param {string} look a CSS class
+ */
+const vertical = (x, look) =>
+  drawn("line", { class: look, x1: x * WIDTH, x2: x * WIDTH, y1: 0, y2: HEIGHT });
+
+/**
+ * Shades the time before each start, so that missing data does not look like a quiet period.
+ *
+ * @param {Line[]} lines
+ * @param {number[]} times
+ */
+function restarts(lines, times) {
+  const all = lines.flatMap(({ colour, starts }) =>
+    starts.map(({ at, since }) => ({
+      colour,
+      from: position(times, since),
+      to: position(times, at),
+    })),
+  );
+  const gaps = all.map(({ from, to }) =>
+    drawn("rect", { x: from * WIDTH, width: Math.max(0, to - from) * WIDTH, height: HEIGHT }),
+  );
+  const markers = all.map(({ colour, to }) => vertical(to, `start ${colour}`));
+  return [drawn("g", { class: "gaps" }, ...gaps), ...markers];
+}
+
 /** @param {Values} values */
 const numbers = (values) => /** @type {number[]} */ (values.filter((value) => value !== null));
 
@@ -78,7 +136,7 @@ const numbers = (values) => /** @type {number[]} */ (values.filter((value) => va
  * @param {(index: number | null) => void} onPoint selects this time in all plots
  * @returns {Plot}
  */
-export function plot({ title, hint, write, binary = false, sum }, onPoint) {
+export function plot({ title, hint, write, binary = false, limit, sum }, onPoint) {
   /** @type {Line[]} */
   let lines = [];
   /** @type {number[]} */
@@ -89,11 +147,13 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
   const total = element("b", {});
   const top = element("span", { class: "top" });
   const when = element("time", {});
-  const shapes = drawn("g");
+  const [background, shapes] = [drawn("g"), drawn("g")];
+  const axis = drawn("svg", { class: "axis", "aria-hidden": "true" });
   const cursor = drawn("line", { class: "cursor", y1: 0, y2: HEIGHT });
   const canvas = drawn(
     "svg",
     { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", "aria-hidden": "true" },
+    background,
     shapes,
     cursor,
   );
@@ -101,7 +161,8 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
   area.setAttribute("aria-label", `${title} over time`);
   const values = element("p", { class: "values" });
   const heading = element("h3", {}, `${title} `, hint ? element("small", {}, hint) : null);
-  const figure = element("figure", {}, element("header", {}, heading, total), area, values);
+  const figure = element("figure", {}, element("header", {}, heading, total));
+  figure.append(area, axis, values);
 
   const last = () => times.length - 1;
 
@@ -166,8 +227,12 @@ export function plot({ title, hint, write, binary = false, sum }, onPoint) {
     element: figure,
     draw(newLines, newTimes) {
       [lines, times] = [newLines, newTimes];
-      const most = ceiling(Math.max(0, ...lines.flatMap((line) => numbers(line.values))), binary);
+      const highest = Math.max(0, ...lines.flatMap((line) => numbers(line.values)));
+      const most = limit ? Math.max(limit, highest) : ceiling(highest, binary);
       top.textContent = write(most);
+      const marks = ticks(times);
+      patch(axis, marks.map(({ x, text }) => drawn("text", { x: `${100 * x}%`, y: 11 }, text)));
+      patch(background, [...restarts(lines, times), ...marks.map(({ x }) => vertical(x, "tick"))]);
       const shape = (/** @type {Values} */ all, /** @type {string} */ look) =>
         drawn("path", { class: look, d: path(all, most) });
       patch(shapes, [

@@ -1,7 +1,7 @@
 // @ts-check
 // The Rooms view: namespaces, their fences, rooms and sockets, and each room's members and events.
 
-import { read } from "./api.js";
+import { Refusal, read } from "./api.js";
 import { element, section } from "./dom.js";
 import { address, namespaceLink, roomLink, socketLink } from "./links.js";
 import { live } from "./live.js";
@@ -9,6 +9,7 @@ import { pages } from "./pages.js";
 import { bytes, count, several, time } from "./words.js";
 
 const ROOMS_NAMED = 3;
+const UNSUPPORTED = [400, 503];
 
 /** @typedef {import("./answers.js").Namespace} Namespace */
 /** @typedef {import("./answers.js").Socket} Socket */
@@ -99,6 +100,18 @@ const fences = (signal) =>
     signal,
   );
 
+/** @param {import("./api.js").Query} query */
+async function readRooms(query) {
+  try {
+    return await read("/v1/rooms", { ...query, events: true });
+  } catch (error) {
+    // Until an upgrade is complete, a node may reject the parameter or lack the feature.
+    if (!(error instanceof Refusal && UNSUPPORTED.includes(error.status))) throw error;
+    const answer = await read("/v1/rooms", query);
+    return { ...answer, notice: `Rooms without members are not listed: ${error.message}` };
+  }
+}
+
 /**
  * @param {string} namespace
  * @param {AbortSignal} signal
@@ -109,18 +122,20 @@ const rooms = (namespace, signal) =>
       name: "Rooms",
       hint: "Search rooms",
       read: async (query) => {
-        const answer = await read("/v1/rooms", { namespace, ...query });
+        const answer = await readRooms({ namespace, ...query });
         return {
           items: /** @type {import("./answers.js").Room[]} */ (answer.rooms),
           next: answer.next,
+          total: answer.notice,
         };
       },
       key: ({ name }) => name,
       columns: [
         ["Room", ({ name }) => roomLink(namespace, name), "name"],
         ["Members", ({ count: members }) => count(members), "figure"],
+        ["Retained events", ({ events }) => count(events), "figure"],
       ],
-      empty: "There are no rooms in this namespace.",
+      empty: "No room in this namespace has members or retained events.",
     },
     signal,
   );

@@ -43,7 +43,8 @@ export function lasted(ms) {
   const seconds = Math.round(ms / 1000);
   if (seconds < 100) return `${seconds} s`;
   if (seconds < 6000) return `${Math.round(seconds / 60)} min`;
-  return `${Math.round(seconds / 3600)} h`;
+  if (seconds < 172800) return `${Math.round(seconds / 3600)} h`;
+  return `${Math.round(seconds / 86400)} days`;
 }
 
 /** @param {number} ms Unix time; the date is included unless it is today */

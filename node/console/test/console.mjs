@@ -100,7 +100,7 @@ async function checkNumbers(window, clients) {
     (await shown(window, ".way")).includes(NAMESPACE),
   );
   await soon("the lobby has as many members as joined it", async () =>
-    new RegExp(`^lobby\\s+${count}$`, "m").test(await shown(window, "table")),
+    new RegExp(`^lobby\\s+${count}\\s+0$`, "m").test(await shown(window, "table")),
   );
 }
 
@@ -286,6 +286,88 @@ async function checkUsage(window, api) {
   await soon("an abandoned split is not", async () => !(await isReported()));
 }
 
+// More rooms than one page holds, each with events and no member.
+async function checkRoomsWithoutMembers(window, api) {
+  const inbox = (number) => `inbox-${String(number).padStart(2, "0")} ${HOSTILE}`;
+  const rooms = Array.from({ length: 60 }, (_, number) => inbox(number));
+  await api("publish", { namespace: NAMESPACE, rooms, event: "mail", args: ["first"] });
+  await api("publish", { namespace: NAMESPACE, rooms: [inbox(59)], event: "mail", args: ["last"] });
+  const { rooms: released } = await api(`rooms?${new URLSearchParams({ namespace: NAMESPACE })}`);
+  claim("by default, the API lists only rooms with members", released.every(({ count }) => count));
+  await show(window, "namespace");
+  const list = async () =>
+    (await shown(window, "table[aria-label=Rooms] tbody")).replace(/\s+/g, " ");
+  await soon("a room without members is listed", async () =>
+    (await list()).includes(`${inbox(0)} 0 1`),
+  );
+  claim("the list has pages", !(await list()).includes(inbox(59)));
+  await window.run(`document.querySelector(".halves .pages button:last-child").click()`);
+  await soon("the next page counts a room's events", async () =>
+    (await list()).includes(`${inbox(59)} 0 2`),
+  );
+  await press(window, inbox(59));
+  await soon("its page shows its history", async () =>
+    /"last"[^]*"first"/.test(await shown(window, ".events")),
+  );
+}
+
+async function checkOverview(window) {
+  await show(window, "cluster");
+  await soon("the state's use of its limit is shown", async () =>
+    /\d % of its limit\s*[\d.]+ \w*B of [\d.]+ \w+/.test(await shown(window, ".overview")),
+  );
+  const backup = await shown(window, ".overview [data-key='Last good backup']");
+  claim("a new cluster has no backup", backup.includes("none recorded"));
+  const isPlotted = async () => /node 1\s*\d+ %/.test(await shown(window, "figure:last-child"));
+  await soon("the state is plotted", isPlotted, BACK_MS);
+  const axes = await window.run(`[...document.querySelectorAll("figure")]
+    .map((figure) => figure.querySelector(".axis").textContent)`);
+  claim("every plot has a time axis", axes.every((text) => /^(\d\d:\d\d)+$/.test(text)));
+}
+
+// Gives the overview made-up reports: a full state, old backups, and nodes of an older version.
+async function checkOverviewOf(window) {
+  const [recorded, stale] = [600, 200000].map((age) => ({ backup_age_seconds: age }));
+  const cases = [
+    [{ state_bytes: 10, state_max_bytes: 100 }, { state_bytes: 95, state_max_bytes: 100 }, {}],
+    [{ backup_age_seconds: null, backup_overdue: 1 }, { ...stale, backup_overdue: 1 }, recorded],
+    [{ backup_age_seconds: null }, { ...stale, backup_overdue: 1 }],
+    [{}],
+  ];
+  await window.run(`(async () => {
+    const { cluster } = await import("/console/cluster.js");
+    const { overview } = await import("/console/overview.js");
+    const real = cluster.nodes;
+    self.overviews = ${JSON.stringify(cases)}.map((members) => {
+      cluster.nodes = new Map(members.map((now, id) => [id, { series: { now } }]));
+      const nodes = members.map((_, id) => ({ id, up: true }));
+      const values = overview({ nodes, gateways: [] }).querySelectorAll("b");
+      return [...values].map((b) => b.textContent + (b.className ? "!" : "")).join();
+    });
+    cluster.nodes = real;
+  })()`);
+  const [state, newest, overdue, old] = await until("them", () => window.run("self.overviews"));
+  claim("the fullest state is shown, and stands out", state === "95 % of its limit!");
+  claim("the newest backup of any member is shown", newest === "10 min ago");
+  claim("an overdue backup stands out", overdue === "2 days ago!");
+  claim("an older version is not taken to have no backup", old === "");
+}
+
+async function checkRestart(window, node) {
+  const markers = () => window.run(`document.querySelectorAll("figure:first-child .start").length`);
+  await soon("the plots mark the restart", async () => (await markers()) === 4, BACK_MS);
+  const latest = await shown(window, ".starts .start");
+  claim("their caption names the node", latest.startsWith(`node ${node} started at`));
+  const gaps = await window.run(`[...document.querySelectorAll("figure:first-child .gaps rect")]
+    .filter(({ x, width }) => x.baseVal.value > 0 && width.baseVal.value > 0).length`);
+  claim("the time without data is shaded", gaps === 1);
+  const overview = await shown(window, ".overview > :last-child");
+  claim("the overview names the node", new RegExp(`\\d s ago\\s*node ${node}`).test(overview));
+  const uptime = await shown(window, `tr[data-key="${node}"] [data-head=Uptime] .away`);
+  claim("the node's short uptime stands out", /^\d+ s$/.test(uptime));
+  if (options.out) await picture(window, "restarted-node");
+}
+
 // Two of three nodes hang; the third one serves the page.
 async function checkRootCause(window, clients) {
   await show(window, "cluster");
@@ -328,6 +410,7 @@ async function checkDeath(window, clients) {
   await soon("a killed node is named", named);
   if (options.out) await picture(window, "killed-node");
   await soon("and no more when it is back", async () => !(await named()), BACK_MS);
+  await checkRestart(window, victim);
   await kill((node) => node === 1);
   const silent = async () => (await shown(window, "#problems")).includes("serves this page");
   await soon("the page says when its own node is gone", silent);
@@ -382,6 +465,9 @@ try {
   await checkGatewayNames(window);
   await checkNames(window);
   await checkUsage(window, api);
+  await checkRoomsWithoutMembers(window, api);
+  await checkOverview(window);
+  await checkOverviewOf(window);
   await checkPhone(chromium, url.href);
   await checkDisconnect(window, clients);
   await checkRevoke(window, api);

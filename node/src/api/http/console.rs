@@ -53,6 +53,7 @@ files! {
     "live.js"
     "names.js"
     "nodes.js"
+    "overview.js"
     "pages.js"
     "plot.js"
     "plots.js"
