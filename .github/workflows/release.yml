@@ -68,6 +68,12 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # npm's trusted publishing rejects a package that does not name this repository.
+      - name: Name the repository in the npm packages
+        run: |
+          for package in client-sdk/node-backend client-sdk/web; do
+            (cd "$package" && npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git")
+          done
       - run: make dist-common
       - uses: actions/upload-artifact@v7
         with:
@@ -122,18 +128,20 @@ jobs:
         package: [backend, client]
     runs-on: ubuntu-24.04
     environment: release
+    permissions:
+      contents: read
+      # Trusted publishing: npm exchanges this job's identity for a short-lived token.
+      id-token: write
     steps:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
-      # npm expands the variable when it reads the file, so the token is not stored.
-      - name: Authenticate to npm's default registry
-        run: |
-          registry=$(npm config get registry)
-          echo "${registry#*:}:_authToken=\${NODE_AUTH_TOKEN}" >> ~/.npmrc
+          # Trusted publishing needs npm 11.5.1, which older Node.js releases lack.
+          node-version: 24
+          check-latest: true
+          registry-url: https://registry.npmjs.org
       - uses: actions/download-artifact@v8
         with:
           name: dist-common
@@ -141,7 +149,6 @@ jobs:
       - run: make publish-npm
         env:
           NPM_PACKAGES: ${{ matrix.package }}
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   pypi:
     needs: registry
