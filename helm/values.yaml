@@ -40,9 +40,57 @@ core:
   # but a running release changes to core only when an upgrade finds the gateways ready.
   role: ""
 
+backup:
+  # A CronJob that writes and verifies a backup. It needs api.expose, one location below, and in
+  # production a token with the scope `operate` in api.tokenSecret.
+  enabled: false
+  schedule: "0 2 * * *"
+  # For example Europe/Berlin. Empty: the time zone of the Kubernetes control plane.
+  timeZone: ""
+  # How many backups of this cluster to keep. Backups of other clusters are never deleted.
+  keep: 7
+  # RoomcastBackupOverdue fires when the last good backup is older; "off": never. A change restarts
+  # the nodes.
+  maxAge: 26h
+  # Kubernetes stops a backup that takes longer.
+  timeoutSeconds: 3600
+  # A backup needs memory for one group's state. Empty: small requests, and the nodes' limits.
+  resources: {}
+  volume:
+    # The size of the claim <name>-backups, which the chart creates and never deletes. It needs room
+    # for one backup more than `keep`.
+    size: ""
+    # null: the cluster's default class.
+    storageClassName: null
+    # Or an existing claim.
+    existingClaim: ""
+  s3:
+    # BUCKET or BUCKET/FOLDER. The bucket must exist. The pod needs ephemeral storage for one backup.
+    path: ""
+    # The URL of a service other than AWS. A private CA belongs in tls.outgoingCaConfigMap.
+    endpoint: ""
+    region: ""
+    # rclone's name for the service, such as Minio or Cloudflare. Empty: AWS, or Other with an endpoint.
+    provider: ""
+    # An existing Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
+    # variables, so it can also set options such as RCLONE_S3_SERVER_SIDE_ENCRYPTION.
+    secret: ""
+    # Or an existing service account with a workload identity.
+    serviceAccountName: ""
+    # It needs rclone and a shell.
+    image: docker.io/rclone/rclone:1.73.3
+
+# A restore writes only to empty disks. See "Restoring" in README.md.
 restore:
-  # A pod with an empty disk waits until you send it a backup, or until a cluster serves. A disk with
-  # data is never touched. Helm prints the steps; see "Backup, restore and recover" in README.md.
+  # The file name of a backup in backup.volume or backup.s3, from which a new release starts. It
+  # works without backup.enabled.
+  backup: ""
+  # With `backup`: create the new cell of a split (docs/guides/customers.md).
+  split: false
+  # With `backup`: the pod whose disk is restored. Its machine must be able to mount backup.volume.
+  ordinal: 0
+  # For a file on your machine: a pod with an empty disk waits until you send it a backup, or until a
+  # cluster serves. Helm prints the steps.
   enabled: false
 
 recover:
@@ -188,10 +236,12 @@ tls:
   # For connections between nodes; also needs ca.crt. Every certificate of that CA is accepted as a
   # cluster member, so use the CA for nothing else.
   peerSecret: ""
+  # Or let cert-manager create a private CA and the peers' certificate.
+  certManager: false
   # optional: nodes without TLS are also accepted. Use this while a running cluster migrates to TLS.
   peers: required
-  # An existing ConfigMap whose key `ca.crt` has private CAs to trust for identity providers, webhooks
-  # and the trace collector. Nodes read it when they start.
+  # An existing ConfigMap whose key `ca.crt` has private CAs to trust for identity providers,
+  # webhooks, the trace collector and backup.s3. Nodes read it when they start.
   outgoingCaConfigMap: ""
 
 # Addresses and networks of the proxies that may report a client's address, for example
@@ -237,6 +287,9 @@ webhooks:
 service:
   type: ClusterIP
   port: 3000
+  # For example kubernetes.io/ws, which some Gateway controllers need for WebSocket. Empty: http, or
+  # https with tls.clientSecret.
+  appProtocol: ""
   # A port of every Kubernetes node, for NodePort and LoadBalancer; null: Kubernetes chooses.
   nodePort: null
   annotations: {}
@@ -276,7 +329,8 @@ httpRoute:
   timeouts: {}
 
 networkPolicy:
-  # With this, only pods of the same release reach the peer port; needed without tls.peerSecret.
+  # With this, only the nodes, gateways and checks of this release reach the peer port; needed without
+  # peer TLS.
   enabled: true
   # The sources that may reach the API port with api.expose: a list of NetworkPolicyPeer. Empty: none.
   apiFrom: []
@@ -285,10 +339,14 @@ networkPolicy:
 clusterDomain: cluster.local
 
 persistence:
+  # The claims are named <this name>-<pod>, and the pods' volume has this name. An install with
+  # another name gets new disks, and leaves the old ones untouched.
+  name: data
+  # Upgrades keep the size of the install; see "Growing the disks" in README.md.
   size: 10Gi
   # null: the cluster's default class. Choose a class whose disks honour fdatasync.
   storageClassName: null
-  # Annotations of the claims. Like the size, they are fixed at the first install.
+  # Annotations of the claims. They are fixed at the first install.
   annotations: {}
 
 drain:
@@ -341,6 +399,13 @@ metrics:
   alerts:
     enabled: false
     labels: {}
+    # Rules to omit: a list of names, or a map, which Helm merges: {RoomcastMemoryHigh: true}
+    disabled: null
+    # Changes to `for`, `labels`, `annotations` and `expr`. The chart limits the nodes' metrics in an
+    # `expr` to this release. {RoomcastMemoryHigh: {for: 30m, labels: {severity: critical}}}
+    overrides: {}
+    # The URL of the folder docs/ in your copy of the repository. It gives each rule a runbook_url.
+    manualUrl: ""
   # A ConfigMap that Grafana's sidecar finds by its label. One dashboard shows all releases.
   # It needs Grafana 10 or later.
   dashboard:
@@ -359,8 +424,8 @@ test:
   # For production: an existing Secret whose key `token` has a client token. Without it, a rejected
   # connection counts as success in production.
   tokenSecret: ""
-  # For the test pod and for the pods of the checks. They must exit, so turn off the sidecar
-  # of a service mesh here: {sidecar.istio.io/inject: "false"}
+  # For the pods of the test, the checks, backups and restores. They must exit, so turn off the
+  # sidecar of a service mesh here: {sidecar.istio.io/inject: "false"}
   podAnnotations: {}
 
 serviceAccount:

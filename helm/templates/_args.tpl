@@ -26,6 +26,11 @@
 {{- end }}
 {{- if ne $role "gateway" }}
 {{ include "roomcast.clusterArgs" . }}
+{{- $backup := include "roomcast.backup" . | fromJson }}
+{{- if and $backup.enabled (ne $backup.maxAge "off") }}
+- --backup-max-age
+- {{ $backup.maxAge | quote }}
+{{- end }}
 {{- end }}
 {{- if .Values.api.tokenSecret }}
 - --api-token-file
@@ -41,7 +46,7 @@
 - --{{ $port }}-tls-key-file
 - /etc/roomcast/tls/{{ $port }}/tls.key
 {{- end }}
-{{- if .Values.tls.peerSecret }}
+{{- if include "roomcast.tlsSecret" (list . "peer") }}
 - --peer-tls-ca-file
 - /etc/roomcast/tls/peer/ca.crt
 - --peer-tls
@@ -154,11 +159,26 @@
 {{- join "," $pairs -}}
 {{- end -}}
 
+{{/* The Secret that cert-manager writes for tls.certManager. */}}
+{{- define "roomcast.issuedSecret" -}}
+{{ include "roomcast.fullname" . }}-peer-tls
+{{- end -}}
+
+{{/* The Secret with a port's certificate, given (list CONTEXT PORT); empty: the port has no TLS. */}}
+{{- define "roomcast.tlsSecret" -}}
+{{- $root := first . -}}
+{{- if and (eq (last .) "peer") $root.Values.tls.certManager -}}
+{{- include "roomcast.issuedSecret" $root -}}
+{{- else -}}
+{{- get $root.Values.tls (printf "%sSecret" (last .)) | default "" -}}
+{{- end -}}
+{{- end -}}
+
 {{/* The ports that have a certificate, with commas between them. */}}
 {{- define "roomcast.tlsPorts" -}}
 {{- $ports := list -}}
 {{- range $port := list "client" "api" "peer" -}}
-{{- if index $.Values.tls (printf "%sSecret" $port) -}}
+{{- if include "roomcast.tlsSecret" (list $ $port) -}}
 {{- $ports = append $ports $port -}}
 {{- end -}}
 {{- end -}}

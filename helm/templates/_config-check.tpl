@@ -13,14 +13,36 @@ fail because of an object that only appears later.
 {{- end -}}
 
 {{/*
-Not empty if an object may only appear after the check, from extraObjects or a parent chart. Takes (list CONTEXT KIND NAME).
-Every namespace has kube-root-ca.crt, which tells a missing object from a rendering without a cluster.
+Not empty if an object is known not to exist. Takes (list CONTEXT KIND NAME). Every namespace has kube-root-ca.crt, which
+tells a missing object from a rendering without a cluster.
 */}}
+{{- define "roomcast.isMissing" -}}
+{{- $root := first . -}}
+{{- if include "roomcast.lookup" (list $root "v1" "ConfigMap" "kube-root-ca.crt") | fromJson -}}
+  {{- if not (include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson) }}true{{ end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Not empty if an object may only appear after the check, from extraObjects or a parent chart. Takes (list CONTEXT KIND NAME). */}}
 {{- define "roomcast.isPending" -}}
 {{- $root := first . -}}
-{{- $isLiveInstall := and $root.Release.IsInstall (include "roomcast.lookup" (list $root "v1" "ConfigMap" "kube-root-ca.crt") | fromJson) -}}
-{{- if or $isLiveInstall (include "roomcast.isExtra" (list $root (last .))) -}}
+{{- if include "roomcast.isExtra" (list $root (last .)) -}}
   {{- if not (include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson) }}true{{ end -}}
+{{- else if $root.Release.IsInstall -}}
+  {{- include "roomcast.isMissing" . -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "roomcast.isSubchart" -}}
+{{- if contains "/charts/" .Template.BasePath }}true{{ end -}}
+{{- end -}}
+
+{{/* Not empty if a parent chart may write an object after the check. Takes (list CONTEXT KIND NAME). */}}
+{{- define "roomcast.isParents" -}}
+{{- $root := first . -}}
+{{- if and $root.PrecedesParent (ne $root.Scope "full") -}}
+  {{- $live := include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson -}}
+  {{- if or (not $live) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $live) $root.Release.Name) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 
@@ -28,7 +50,8 @@ Every namespace has kube-root-ca.crt, which tells a missing object from a render
 {{- define "roomcast.isSettled" -}}
 {{- $root := first . -}}
 {{- if eq $root.Scope "full" -}}
-  true
+  {{- /* cert-manager writes its Secret only after the check. */ -}}
+  {{- if not (and (eq (last .) (include "roomcast.issuedSecret" $root)) (include "roomcast.isMissing" .)) }}true{{ end -}}
 {{- else if and (last .) (not (include "roomcast.isExtra" (list $root (last .)))) -}}
   {{- if include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson }}true{{ end -}}
 {{- end -}}
@@ -72,7 +95,9 @@ annotations, so that the Job needs no other object.
   {{- $kind := ternary "secret" "configMap" (hasKey $file "secret") -}}
   {{- $object := or ($file.secret).secretName ($file.configMap).name | toString -}}
   {{- $volume := dict -}}
-  {{- if and (not $text) (include "roomcast.isSourceSettled" (list $ $file)) -}}
+  {{- /* The old contents must not block their own repair. A second check reads the new contents. */ -}}
+  {{- $isParents := and (hasKey $placeholders $name) (include "roomcast.isParents" (list $ (ternary "Secret" "ConfigMap" (eq $kind "secret")) $object)) -}}
+  {{- if and (not $text) (not $isParents) (include "roomcast.isSourceSettled" (list $ $file)) -}}
     {{- /* A missing object then causes an error message, and not a pod that never starts. */ -}}
     {{- $volume = dict $kind (set (get $file $kind) "optional" true) -}}
   {{- else if hasKey $placeholders $name -}}
@@ -80,7 +105,7 @@ annotations, so that the Job needs no other object.
     {{- $_ := set $annotations (printf "roomcast/%s" $name) (default $placeholder.text $text) -}}
     {{- $field := dict "fieldPath" (printf "metadata.annotations['roomcast/%s']" $name) -}}
     {{- $sources := list (dict "downwardAPI" (dict "items" (list (dict "path" $placeholder.path "fieldRef" $field)))) -}}
-    {{- if not (or $text (include "roomcast.isExtra" (list $ $object))) -}}
+    {{- if not (or $text $isParents (include "roomcast.isExtra" (list $ $object))) -}}
       {{- /* If the object does exist, its file replaces the placeholder. */ -}}
       {{- $sources = append $sources (dict $kind (dict "name" $object "optional" true)) -}}
     {{- end -}}
@@ -147,8 +172,8 @@ annotations, so that the Job needs no other object.
 {{- end -}}
 
 {{/*
-The check for one kind of pod as JSON, given (list ROOT COMPONENT): `pod` is its pod template, unless there is nothing to
-run, and `note` says what it leaves out.
+The check for one kind of pod as JSON, given (list ROOT CHECK): `pod` is its pod template, unless there is nothing to
+run, and `note` says what it leaves out. CHECK is node, gateway, or `after` for the nodes' second check in a subchart.
 */}}
 {{- define "roomcast.configCheck" -}}
 {{- $root := first . -}}
@@ -158,6 +183,7 @@ run, and `note` says what it leaves out.
 {{- range $root.Values.extraObjects }}{{ $extra = append $extra (tpl (toYaml .) $root | fromYaml) }}{{ end -}}
 {{- $scope := default "auto" ($root.Values.configCheck).scope -}}
 {{- $_ := set (set $context "ExtraObjects" $extra) "Scope" $scope -}}
+{{- $_ := set $context "PrecedesParent" (and (ne (last .) "after") (include "roomcast.isSubchart" $root)) -}}
 
 {{- if ne $scope "none" -}}
   {{- $files := include "roomcast.checkFiles" $context | fromJson -}}

@@ -151,8 +151,16 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- if and .Values.webhooks.urls (eq .Values.mode "production") (not (or .Values.webhooks.secret $settings.webhook_secret_file)) -}}
 {{- fail "webhooks.secret: required in production: a Secret with the key `secrets`" -}}
 {{- end -}}
-{{- if and (eq .Values.tls.peers "optional") (not .Values.tls.peerSecret) -}}
-{{- fail "tls.peerSecret: required for tls.peers=optional: a Secret with tls.crt, tls.key and ca.crt" -}}
+{{- if and (eq .Values.tls.peers "optional") (not (include "roomcast.tlsSecret" (list . "peer"))) -}}
+{{- fail "tls.peers: `optional` needs tls.certManager, or tls.peerSecret: a Secret with tls.crt, tls.key and ca.crt" -}}
+{{- end -}}
+{{- if and .Values.tls.certManager .Values.tls.peerSecret -}}
+{{- fail "tls.certManager: cannot be combined with tls.peerSecret" -}}
+{{- end -}}
+{{- $volumes := include "roomcast.files" . | fromYaml | keys -}}
+{{- range .Values.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end -}}
+{{- if has .Values.persistence.name (without $volumes "data") -}}
+{{- fail (printf "persistence.name: the pods have another volume named `%s`; choose a different name" .Values.persistence.name) -}}
 {{- end -}}
 {{- if and .Values.api.open (not (or .Values.api.tokenSecret $settings.api_token_file)) -}}
 {{- fail "api.open: needs api.tokenSecret, because the endpoints that it omits require a token" -}}
@@ -212,11 +220,12 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- if and (.Values.restore).enabled (.Values.recover).enabled -}}
 {{- fail "restore.enabled: cannot be combined with recover.enabled" -}}
 {{- end -}}
-{{- if and (or (.Values.restore).enabled (.Values.recover).enabled) (ne .Values.core.membership "seeds") -}}
+{{- if and (or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled) (ne .Values.core.membership "seeds") -}}
 {{- fail "core.membership: restore and recover need `seeds`, because the other pods join the restored node" -}}
 {{- end -}}
 {{- if and (.Values.restore).enabled .Values.updateStrategy.partition -}}
 {{- fail "updateStrategy.partition: must be 0 with restore.enabled, or some pods would not wait for the restore" -}}
 {{- end -}}
+{{- include "roomcast.restoreGuards" . -}}
 {{- include "roomcast.upgradeGuards" . -}}
 {{- end -}}

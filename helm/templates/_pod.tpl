@@ -101,7 +101,7 @@ spec:
       {{- if or (ne $role "gateway") $files .Values.extraVolumeMounts }}
       volumeMounts:
         {{- if ne $role "gateway" }}
-        - name: data
+        - name: {{ include "roomcast.claimName" . }}
           mountPath: /var/lib/roomcast
         {{- end }}
         {{- range $name, $file := $files }}
@@ -182,7 +182,7 @@ policy:
 {{ $port }}-tls:
   path: /etc/roomcast/tls/{{ $port }}
   secret:
-    secretName: {{ index $.Values.tls (printf "%sSecret" $port) | quote }}
+    secretName: {{ include "roomcast.tlsSecret" (list $ $port) | quote }}
     # The node's group reads it, by the pod's fsGroup.
     defaultMode: 0440
 {{- end }}
@@ -218,7 +218,7 @@ The init container that keeps a node stopped for a restore or a recovery, as a l
 this node alone, so `roomcast restore` and `roomcast recover` need no further flags in it.
 */}}
 {{- define "roomcast.repair" -}}
-{{- if and (ne (default "node" .Component) "gateway") (or (.Values.restore).enabled (.Values.recover).enabled) -}}
+{{- if and (ne (default "node" .Component) "gateway") (or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled) -}}
 {{- $address := printf "$(POD_NAME)%s" (include "roomcast.peerSuffix" .) -}}
 {{- if (.Values.recover).enabled -}}
 - name: recover
@@ -229,7 +229,7 @@ this node alone, so `roomcast restore` and `roomcast recover` need no further fl
     - roomcast
     - restore
     - --wait-unless-serving
-    - {{ printf "%s.%s.svc.%s:%d" (include "roomcast.fullname" .) .Release.Namespace .Values.clusterDomain (int .Values.service.port) }}
+    - {{ include "roomcast.serviceAddress" . }}
 {{- end }}
   image: {{ include "roomcast.image" . | quote }}
   imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -246,11 +246,11 @@ this node alone, so `roomcast restore` and `roomcast recover` need no further fl
   {{- end }}
   securityContext: {{- toYaml .Values.securityContext | nindent 4 }}
   volumeMounts:
-    - {name: data, mountPath: /var/lib/roomcast}
+    - {name: {{ include "roomcast.claimName" . }}, mountPath: /var/lib/roomcast}
 {{- end -}}
 {{- end -}}
 
-{{/* What the pods of Helm hooks have in common. */}}
+{{/* What the pods of Helm hooks and Jobs have in common. */}}
 {{- define "roomcast.hookPod" -}}
 restartPolicy: Never
 enableServiceLinks: false

@@ -8,6 +8,15 @@
 {{- include "roomcast.lookup" (list . "apps/v1" "Deployment" (printf "%s-gateway" (include "roomcast.fullname" .))) -}}
 {{- end -}}
 
+{{/* The size in the claim template. Kubernetes rejects a change of it, so a running release keeps its own. */}}
+{{- define "roomcast.claimSize" -}}
+{{- with include "roomcast.runningSet" . | fromJson -}}
+{{- (first .spec.volumeClaimTemplates).spec.resources.requests.storage -}}
+{{- else -}}
+{{- .Values.persistence.size -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Not empty if this pod spec has the port that the clients' Service targets. */}}
 {{- define "roomcast.servesClients" -}}
 {{- range .containers }}{{ range .ports }}{{ if eq (toString .name) "client" }}true{{ end }}{{ end }}{{ end -}}
@@ -96,6 +105,29 @@ starts at the highest ordinal and waits for each pod, but it ignores the pods be
 {{- end -}}
 {{- end -}}
 
+{{/* Rejects a change of tls.certManager after which old and new pods could not connect. Takes (list CONTEXT STATEFULSET). */}}
+{{- define "roomcast.certManagerGuard" -}}
+{{- $root := first . }}{{ $set := last . }}{{ $tls := $root.Values.tls -}}
+{{- $issued := include "roomcast.issuedSecret" $root -}}
+{{- $specs := list $set.spec.template.spec -}}
+{{- range $ordinal := until (int $set.spec.replicas) -}}
+  {{- $pod := include "roomcast.lookup" (list $root "v1" "Pod" (printf "%s-%d" $set.metadata.name $ordinal)) | fromJson -}}
+  {{- with $pod.spec }}{{ $specs = append $specs . }}{{ end -}}
+{{- end -}}
+{{- range $specs -}}
+  {{- $secret := "" -}}
+  {{- range .volumes }}{{ if eq .name "peer-tls" }}{{ $secret = .secret.secretName }}{{ end }}{{ end -}}
+  {{- $isRequired := contains "\"--peer-tls\",\"required\"" (toJson (first .containers).args) -}}
+  {{- if and $tls.certManager (not $secret) (ne $tls.peers "optional") -}}
+    {{- fail "tls.certManager: some running nodes have no peer certificate, and the new pods would reject them. Upgrade with tls.peers=optional first, wait for the rollout, then upgrade with tls.peers=required" -}}
+  {{- else if and $tls.certManager $secret (ne $secret $issued) -}}
+    {{- fail (printf "tls.certManager: the running nodes trust the CA of the Secret %s, and would reject the new pods. Keep tls.peerSecret" $secret) -}}
+  {{- else if and (eq $secret $issued) $isRequired (not (or $tls.certManager $tls.peerSecret)) -}}
+    {{- fail "tls.certManager: the running nodes require peer certificates, and would reject the new pods. Upgrade with tls.peers=optional first, and wait for the rollout" -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "roomcast.upgradeGuards" -}}
 {{- with $set := include "roomcast.runningSet" . | fromJson -}}
 {{- $running := int $set.spec.replicas -}}
@@ -108,6 +140,11 @@ starts at the highest ordinal and waits for each pod, but it ignores the pods be
 {{- fail (printf "ports.peer: must stay %d, because the stored addresses of the nodes include this port" (int .containerPort)) -}}
 {{- end -}}
 {{- end -}}
+{{- $claim := (first $set.spec.volumeClaimTemplates).metadata.name -}}
+{{- if ne $claim (include "roomcast.claimName" $) -}}
+{{- fail (printf "persistence.name: must stay `%s`, because the running pods use those claims. To change it for a restore, uninstall the release first" $claim) -}}
+{{- end -}}
+{{- include "roomcast.certManagerGuard" (list $ $set) -}}
 
 {{- if lt $wanted $running -}}
 {{- if not (include "roomcast.leaves" $) -}}

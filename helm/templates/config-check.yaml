@@ -1,24 +1,11 @@
 {{- /* Validates the new configuration before anything changes. */ -}}
 
-{{- define "roomcast.checkLabels" -}}
-{{- /* Not the release's labels, which its Services, budgets and monitors select. */ -}}
-app.kubernetes.io/name: {{ include "roomcast.fullname" . }}-check
-{{- with .Values.commonLabels }}
-{{ toYaml . }}
-{{- end }}
-{{- end -}}
-
 {{- define "roomcast.checkPod" -}}
-{{- /* An injected sidecar would keep the Job from finishing. */ -}}
-{{- $labels := dict "sidecar.istio.io/inject" "false" "kuma.io/sidecar-injection" "disabled" -}}
-{{- $annotations := dict "linkerd.io/inject" "disabled" "consul.hashicorp.com/connect-inject" "false" -}}
 {{- $account := include "roomcast.serviceAccountName" . -}}
 {{- $isExternal := not (or .Values.serviceAccount.create (include "roomcast.isPending" (list . "ServiceAccount" $account))) -}}
 {{- $volumes := .Mounted.volumes -}}
 {{- $members := default .Values .MemberValues -}}
-metadata:
-  labels: {{- merge $labels (include "roomcast.checkLabels" . | fromYaml) $members.podLabels | toYaml | nindent 4 }}
-  annotations: {{ merge .Mounted.annotations (default dict .Values.test.podAnnotations) $annotations | toJson }}
+metadata: {{- include "roomcast.jobMetadata" (list . "check" .Mounted.annotations) | nindent 2 }}
 spec:
   {{- /* The account may provide image pull Secrets, but a pod cannot name an account that does not exist yet. */}}
   {{- if or $isExternal (include "roomcast.lookup" (list . "v1" "ServiceAccount" $account) | fromJson) }}
@@ -26,25 +13,14 @@ spec:
   {{- end }}
   automountServiceAccountToken: false
   {{- include "roomcast.hookPod" (dict "Values" $members) | nindent 2 }}
-  {{- with ($members.affinity).nodeAffinity }}
-  affinity:
-    nodeAffinity: {{- toYaml . | nindent 6 }}
-  {{- end }}
+  {{- include "roomcast.nodeAffinity" $members | nindent 2 }}
   {{- if and (eq .Scope "full") .Values.initContainers }}
   initContainers: {{- toYaml .Values.initContainers | nindent 4 }}
-  {{- if not .Component }}{{ $volumes = append $volumes (dict "name" "data" "emptyDir" dict) }}{{ end }}
+  {{- if not .Component }}{{ $volumes = append $volumes (dict "name" (include "roomcast.claimName" .) "emptyDir" dict) }}{{ end }}
   {{- end }}
   containers:
     - name: roomcast
-      image: {{ include "roomcast.image" . | quote }}
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
-      securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
-      terminationMessagePolicy: FallbackToLogsOnError
-      resources:
-        requests: {cpu: 10m, memory: 32Mi}
-        {{- with pick (default dict (.Values.resources).limits) "cpu" "memory" }}
-        limits: {{- toYaml . | nindent 10 }}
-        {{- end }}
+      {{- include "roomcast.jobContainer" (list . dict) | nindent 6 }}
       {{- if eq .Scope "policy" }}
       command: [roomcast, policy, check]
       args: [--policy, /etc/roomcast/policy/policy.toml]
@@ -59,6 +35,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
+        {{- else }}
+        {{- /* Also on an install, because a rollback runs the hook of the revision that it deploys. */}}
+        - name: ROOMCAST_CHECK_CLUSTER
+          value: "true"
         {{- end }}
         - name: ROOMCAST_LOG
           value: {{ .Values.log | quote }}
@@ -75,24 +55,30 @@ spec:
   {{- end }}
 {{- end -}}
 
-{{- range $component := ternary (list "node" "gateway") (list "node") .Values.gateway.enabled }}
-{{- with (include "roomcast.configCheck" (list $ $component) | fromJson).pod }}
+{{- $checks := ternary (list "node" "gateway") (list "node") .Values.gateway.enabled }}
+{{- if include "roomcast.isSubchart" . }}{{ $checks = append $checks "after" }}{{ end }}
+{{- range $check := $checks }}
+{{- with (include "roomcast.configCheck" (list $ $check) | fromJson).pod }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- /* A Job's pod template is immutable, so `kubectl apply` needs a new name for each template. */}}
-  name: {{ include "roomcast.fullname" $ | trunc 32 | trimSuffix "-" }}-config-check-{{ $component }}-{{ sha256sum . | trunc 8 }}
+  name: {{ include "roomcast.jobName" (list $ (printf "config-check-%s" $check) .) }}
   namespace: {{ $.Release.Namespace }}
-  labels: {{- include "roomcast.checkLabels" $ | nindent 4 }}
+  labels: {{- include "roomcast.jobLabels" (list $ "check") | nindent 4 }}
   annotations:
+    {{- if eq $check "after" }}
+    {{- /* Not after a rollback, which Helm would leave pending if the hook failed. */}}
+    helm.sh/hook: post-install,post-upgrade
+    {{- else }}
     {{- /* Helm records a rejected upgrade as a revision, which a rollback would otherwise deploy. */}}
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    helm.sh/hook-weight: {{ ternary "1" "2" (eq $component "node") | quote }}
+    {{- end }}
+    helm.sh/hook-weight: {{ ternary "1" "2" (eq $check "node") | quote }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
     {{- /* Argo CD documents that it ignores Helm hooks if the application has hooks of its own. */}}
-    argocd.argoproj.io/hook: PreSync
+    argocd.argoproj.io/hook: {{ ternary "PostSync" "PreSync" (eq $check "after") }}
     argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
   backoffLimit: 0

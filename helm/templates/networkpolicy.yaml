@@ -16,11 +16,19 @@ spec:
     - from:
         - podSelector:
             matchLabels: {{- include "roomcast.releaseLabels" . | nindent 14 }}
+        # The configuration check asks the nodes for the size of their state.
+        - podSelector:
+            matchLabels: {{- include "roomcast.jobSelector" (list . "check") | nindent 14 }}
       ports:
         - port: peer
           protocol: TCP
-    {{- if and .Values.api.expose .Values.networkPolicy.apiFrom }}
-    - from: {{- toYaml .Values.networkPolicy.apiFrom | nindent 8 }}
+    {{- $sources := default list .Values.networkPolicy.apiFrom }}
+    {{- if (.Values.backup).enabled }}
+    {{- $labels := include "roomcast.jobSelector" (list . "backup") | fromYaml }}
+    {{- $sources = append $sources (dict "podSelector" (dict "matchLabels" $labels)) }}
+    {{- end }}
+    {{- if and .Values.api.expose $sources }}
+    - from: {{- toYaml $sources | nindent 8 }}
       ports:
         - port: api
           protocol: TCP

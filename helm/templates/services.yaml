@@ -83,7 +83,7 @@ spec:
       port: {{ .Values.service.port }}
       targetPort: client
       protocol: TCP
-      appProtocol: {{ ternary "https" "http" $isSecured }}
+      appProtocol: {{ default (ternary "https" "http" $isSecured) .Values.service.appProtocol }}
       {{- with .Values.service.nodePort }}
       nodePort: {{ . }}
       {{- end }}

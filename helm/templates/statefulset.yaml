@@ -7,6 +7,12 @@ metadata:
   labels: {{- include "roomcast.labels" . | nindent 4 }}
   annotations:
     roomcast/rollout: {{ include "roomcast.rolloutDigest" . | quote }}
+    {{- with (.Values.restore).backup }}
+    roomcast/restore-backup: {{ quote . }}
+    {{- end }}
+    {{- with include "roomcast.restoreJob" . }}
+    roomcast/restore-job: {{ . }}
+    {{- end }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "roomcast.headlessName" . }}
@@ -32,7 +38,7 @@ spec:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata:
-        name: data
+        name: {{ include "roomcast.claimName" . }}
         labels: {{- include "roomcast.selectorLabels" . | nindent 10 }}
         {{- with .Values.persistence.annotations }}
         annotations: {{- toYaml . | nindent 10 }}
@@ -44,4 +50,4 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ include "roomcast.claimSize" . | quote }}

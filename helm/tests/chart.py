@@ -20,13 +20,16 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from backups import backup_problems, check_restore, check_schedule
 from cells import check_cells
 from command import check_flags, check_start, check_values, flag, later_flags
-from configuration import check_configuration, job_problems
+from configuration import check_configuration, check_live_configuration, job_problems
 from links import check_links
-from monitoring import check_monitoring
+from monitoring import check_alert_values, check_monitoring
 from objects import WORKLOADS, Doc, box, find, of_kind, pod
+from render import Renderer
 from repair import check_repair
+from storage import check_storage
 from upgrades import check_upgrades
 
 schemas: Any = importlib.import_module("kubernetes_validate.utils")
@@ -76,6 +79,24 @@ REFUSED = [
     (["restore.enabled=true", "recover.enabled=true"], "recover.enabled"),
     (["restore.enabled=true", "core.membership=static"], "core.membership"),
     (["restore.enabled=true", "updateStrategy.partition=1"], "partition"),
+    (["restore.backup=x"], "backup.s3.path"),
+    (["restore.backup=../x", "backup.volume.size=1Gi"], "restore"),
+    (["restore.backup=x", "backup.volume.size=1Gi", "restore.ordinal=3"], "restore.ordinal"),
+    (["restore.backup=x", "backup.volume.size=1Gi", "recover.enabled=true"], "remove restore.backup"),
+    (["restore.backup=x", "backup.volume.size=1Gi", "core.membership=static"], "core.membership"),
+    (["restore.split=true"], "needs restore.backup"),
+    (["backup.enabled=true"], "exactly one of"),
+    (["backup.enabled=true", "backup.volume.size=1Gi", "backup.s3.path=b"], "exactly one of"),
+    (["backup.enabled=true", "backup.s3.path=b"], "backup.s3.secret"),
+    (["backup.enabled=true", "backup.volume.size=1Gi"], "api.expose"),
+    (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true"], "api.tokenSecret"),
+    (["backup.s3.path=s3://bucket"], "path"),
+    (["backup.keep=0"], "keep"),
+    (["persistence.name=api", "api.tokenSecret=s"], "another volume"),
+    (["tls.certManager=true", "tls.peerSecret=s"], "cannot be combined"),
+    (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.disabled={Typo}"], "`Typo`"),
+    (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.overrides.Typo.for=1m"], "`Typo`"),
+    (["metrics.alerts.overrides.RoomcastPeerDown.severity=info"], "severity"),
     (["service.ipFamilyPolicy=PreferDualStack"], "listenHost"),
     (["clients.origins={app.example.com}"], "origins"),
     (["gateway.pods.replicas=3"], "replicas"),
@@ -92,7 +113,7 @@ REFUSED = [
 WATCHED = ["api.expose=true", "metrics.alerts.enabled=true", "metrics.dashboard.enabled=true"]
 
 # Kinds of others, for which Kubernetes has no schema.
-FOREIGN = ("HTTPRoute", "PodMonitor", "PrometheusRule", "ServiceMonitor")
+FOREIGN = ("Certificate", "HTTPRoute", "Issuer", "PodMonitor", "PrometheusRule", "ServiceMonitor")
 
 
 class Report:
@@ -388,7 +409,12 @@ def main() -> None:
     check_platforms(report, helm, kubes[-1])
     check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1]], binary,
                         report.claim)
-    rendered["a scale-down"] = check_upgrades(helm, CHART, kubes[-1], report.claim)
+    with tempfile.TemporaryDirectory() as scratch:
+        render = Renderer(helm, CHART, kubes[-1], Path(scratch))
+        rendered["a scale-down"] = check_upgrades(render, report.claim)
+        check_schedule(render, binary, report.claim)
+        for check in (check_restore, check_storage, check_live_configuration, check_alert_values):
+            check(render, report.claim)
     problems = schema_problems(kubes[-1], rendered["a scale-down"])
     report.claim("a scale-down", f"fits the schemas: {problems}", not problems)
     for where, docs in check_cells(helm, CHART, kubes[-1], NAMESPACE, report.claim).items():
@@ -410,7 +436,7 @@ def main() -> None:
         return check_flags(docs, binary) + ([] if later else check_values(docs, binary))
 
     for where, docs in rendered.items():
-        problems = binary_problems(docs) + job_problems(docs, binary)
+        problems = binary_problems(docs) + job_problems(docs, binary) + backup_problems(docs, binary)
         report.claim(where, f"is what the binary takes: {problems}", not problems)
     plain = read(template(helm, kubes[-1], sets=["core.membership=static"]).stdout)
     report.claim("fixed members", "were rendered", bool(plain))

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+import itertools
 import subprocess
 import tempfile
-from collections.abc import Callable
 from pathlib import Path
 
 import yaml
+from backups import reachable_ports
 from command import expand, files, started, with_file
 from keys import generated
 from links import mount_problems, security_problems
-from objects import Doc, box, find, labels, of_kind, pod
-
-Claim = Callable[[str, str, bool], None]
+from objects import Doc, box, find, is_hook, labels, of_kind, pod
+from render import EMPTY_NAMESPACE, Claim, Renderer
 
 RULES = "settings: {retention_by_room: {'/#a': 7d, '/#b': 1d}}"
 GATEWAY = "gateway: {enabled: true}"
@@ -44,6 +44,7 @@ SCOPES = [
     ("{}", "config"),
     ("{tls: {peerSecret: later}, api: {tokenSecret: later, open: none}}", "config"),
     ("{webhooks: {secret: later, urls: {/a: 'https://app'}}, clients: {tokenSecret: later}}", "config"),
+    ("tls: {certManager: true}", "config"),
     ("clients: {policy: '', policyConfigMap: later}", "config"),
     ("{initContainers: [{name: wait}], extraVolumes: [{name: x, emptyDir: {}}]}", "config"),
     ("image: {tag: 0.2.0}", "policy"),
@@ -92,7 +93,7 @@ def job_problems(docs: list[Doc], binary: str) -> list[str]:
     """Each Job succeeds without the release's other objects, and none of those selects its pod."""
     problems = []
     accounts = [doc["metadata"]["name"] for doc in of_kind(docs, "ServiceAccount")]
-    for job in of_kind(docs, "Job"):
+    for job in filter(is_hook, of_kind(docs, "Job")):
         problems += mount_problems(job) + security_problems(pod(job), box(job))
         if pod(job).get("serviceAccountName") in accounts:
             problems.append("the Job's service account does not exist yet")
@@ -134,3 +135,29 @@ def check_configuration(template: list[str], binary: str, claim: Claim) -> None:
         claim(text, f"checks {scope!r}: {scopes} {problems}", scopes == scope.split() * 2 and not problems)
     for text in BROKEN:
         claim(text, "fails the check", any(run_job(job, binary) for job in of_kind(render(text), "Job")))
+
+
+def check_live_configuration(render: Renderer, claim: Claim) -> None:
+    """What the checks read from a cluster."""
+    docs, _ = render(["gateway.enabled=true", "resources.limits.memory=3Gi"], {})
+    node, gateway = of_kind(docs, "Job")
+    asks = [{"name": "ROOMCAST_CHECK_CLUSTER", "value": "true"} in box(job)["env"] for job in (node, gateway)]
+    claim("the nodes' check", "compares a node's memory limit with the cluster's state",
+          asks == [True, False] and box(node)["resources"]["limits"] == {"memory": "3Gi"}
+          and reachable_ports(docs, node) == {"peer"})
+
+    issued = {**EMPTY_NAMESPACE, "Secret/rel-roomcast-peer-tls": {"kind": "Secret"}}
+    for scope, live in itertools.product(("auto", "full"), (EMPTY_NAMESPACE, issued)):
+        docs, _ = render(["tls.certManager=true", f"configCheck.scope={scope}"], live)
+        claim(f"cert-manager with the scope {scope}", "is checked once its Secret exists",
+              ("--peer-tls" in box(find(docs, "Job"))["args"]) == (live is issued))
+
+    # The release that owns the live policy, and the hooks that must read it.
+    for owner, readers in (("rel", ["post"]), (None, ["post"]), ("another", ["post", "pre"])):
+        policy = {"metadata": {"annotations": {"meta.helm.sh/release-name": owner}}}
+        live = {"ConfigMap/shared": policy} if owner else {}
+        docs, error = render(["clients.policyConfigMap=shared"], live, is_subchart=True)
+        hooks = sorted(job["metadata"]["annotations"]["helm.sh/hook"].split("-")[0]
+                       for job in of_kind(docs, "Job") if "shared" in str(pod(job)["volumes"]))
+        claim(f"a subchart with a policy of {owner}", f"reads it in {readers}: {hooks}\n{error}",
+              hooks == readers)

@@ -38,7 +38,7 @@ def set_problems(workload: Doc) -> list[str]:
     mounts = {m["name"]: m["mountPath"] for m in box(workload)["volumeMounts"]}
     arguments = box(workload)["args"]
     data = arguments[arguments.index("--data-dir") + 1]
-    if not data.startswith(mounts.get("data", "?") + "/"):
+    if not data.startswith(mounts.get(spec["volumeClaimTemplates"][0]["metadata"]["name"], "?") + "/"):
         problems.append(f"{data} is not below the mounted disk")
     return problems
 

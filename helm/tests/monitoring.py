@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from objects import Doc, of_kind
+from objects import Doc, find, of_kind
+from render import Claim, Renderer
 
 TESTS = Path(__file__).parent
 METRICS = TESTS.parent.parent / "docs" / "reference" / "metrics.md"
@@ -28,6 +29,32 @@ def check_monitoring(docs: list[Doc]) -> list[str]:
         if "roomcast.json" in entry["data"]:
             problems += dashboard_problems(json.loads(entry["data"]["roomcast.json"]))
     return problems
+
+
+def check_alert_values(render: Renderer, claim: Claim) -> None:
+    def rules(**values: object) -> dict[str, Doc]:
+        docs, _ = render(["api.expose=true"], {}, {"metrics": {"alerts": {"enabled": True, **values}}})
+        groups = find(docs, "PrometheusRule")["spec"]["groups"]
+        return {rule["alert"]: rule for group in groups for rule in group["rules"]}
+
+    plain = rules()
+    first, second, *_ = plain
+    for disabled in ([first], {first: True, second: False}):
+        claim(f"alerts.disabled={disabled}", "omits one rule",
+              plain.keys() - rules(disabled=disabled) == {first})
+
+    own = 'namespace="default",pod=~"rel-roomcast-([0-9]+|gateway-.+)"'
+    shape = ('max by (cluster, job) (rate(roomcast_a%s[5m] offset 1m)) > on (job) '
+             'process_b{%scode="roomcast_c}{"} or roomcast_d:sum')
+    change = {"for": "9m", "labels": {"team": "chat"}, "expr": shape % ("", "")}
+    changed = rules(overrides={first: change})
+    expected = {**plain[first], **change, "labels": {**plain[first]["labels"], "team": "chat"},
+                "expr": shape % (f"{{{own}}}", f"{own},")}
+    claim("alerts.overrides", f"change one rule: {changed[first]}", changed == {**plain, first: expected})
+
+    linked = [rule["annotations"] for rule in rules(manualUrl="https://example.com/docs/").values()]
+    claim("alerts.manualUrl", "links each rule to its runbook",
+          all(each.get("runbook_url") == f"https://example.com/docs/{each.get('manual')}" for each in linked))
 
 
 def alert_problems(spec: Doc) -> list[str]:
@@ -79,7 +106,7 @@ def known() -> dict[str, set[str]]:
 def unknown(query: str, shown: str) -> set[str]:
     """Metrics that no node has, and labels that these do not have."""
     bare = re.sub(r'"[^"]*"', '""', query)
-    metrics = set(re.findall(r"\b(?:roomcast_\w+|ALERTS)\b", bare))
+    metrics = set(re.findall(r"\b(?:(?:roomcast|process)_\w+|ALERTS)\b", bare))
     labels = re.findall(r'(\w+)(?:=~|!~|!=|=)""', bare)
     labels += re.findall(r"\w+", " ".join(re.findall(r"\b(?:by|without|on) \(([^)]*)\)", bare)))
     labels += re.findall(r"{{ *(?:\$labels\.)?(\w+) *}}", shown)

@@ -22,6 +22,10 @@ def find(docs: list[Doc], kind: str, ending: str = "") -> Doc:
     return next(d for d in of_kind(docs, kind) if d["metadata"]["name"].endswith(ending))
 
 
+def is_hook(doc: Doc) -> bool:
+    return "helm.sh/hook" in doc["metadata"].get("annotations", {})
+
+
 def pod(workload: Doc) -> Doc:
     spec: Doc = workload["spec"]["template"]["spec"]
     return spec

@@ -1,27 +1,17 @@
-"""Upgrades of a running release. A copy of the chart reads the live objects from a file."""
+"""Upgrades of a running release."""
 
 from __future__ import annotations
 
-import json
-import shutil
-import subprocess
-import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
-import yaml
 from command import flag
-from objects import WORKLOADS, Doc, box, find, of_kind, pod, port_names
-
-LOOKUP = """{{- define "roomcast.lookup" -}}
-{{- $live := (index . 0).Values.global.live -}}
-{{- default dict (get $live (printf "%s/%s" (index . 2) (index . 3))) | toJson -}}
-{{- end -}}
-"""
+from objects import Doc, box, find, of_kind, port_names
+from render import EMPTY_NAMESPACE, Claim, Renderer, live_objects
 
 GATEWAYS = "gateway.enabled=true"
 RESTART = "settings.resume_window=3m"
+ISSUED, OPTIONAL = "tls.certManager=true", "tls.peers=optional"
 SCALED = "gateway.autoscaling.enabled=true"
 
 
@@ -36,6 +26,11 @@ def checks_first(docs: list[Doc]) -> bool:
 
 def expects(docs: list[Doc]) -> str:
     return flag(box(find(docs, "StatefulSet"))["args"], "--bootstrap-expect")
+
+
+def claim_size(docs: list[Doc]) -> str:
+    [claim] = find(docs, "StatefulSet")["spec"]["volumeClaimTemplates"]
+    return str(claim["spec"]["resources"]["requests"]["storage"])
 
 
 @dataclass
@@ -84,6 +79,15 @@ UPGRADES = [
     Upgrade("3 to 5 with fixed members", ["core.membership=static"],
             ["core.membership=static", "replicas=5"], "core.membership=seeds"),
     Upgrade("another peer port", [], ["ports.peer=5001"], "ports.peer"),
+    Upgrade("another disk size", [], ["persistence.size=20Gi"], lambda d: claim_size(d) == "10Gi"),
+    Upgrade("another claim name", [], ["persistence.name=data2"], "must stay `data`"),
+    Upgrade("cert-manager in one step", [], [ISSUED], OPTIONAL),
+    Upgrade("cert-manager, first step", [], [ISSUED, OPTIONAL], bool),
+    Upgrade("cert-manager, second step", [ISSUED, OPTIONAL], [ISSUED], bool),
+    Upgrade("cert-manager in place of another CA", ["tls.peerSecret=own"], [ISSUED, OPTIONAL],
+            "Keep tls.peerSecret"),
+    Upgrade("cert-manager off in one step", [ISSUED], [], OPTIONAL),
+    Upgrade("cert-manager off in two steps", [ISSUED, OPTIONAL], [], bool),
     Upgrade("gateways on", [], [GATEWAYS], nodes_serve),
     Upgrade("gateways that do not start", [GATEWAYS, "core.role=all"], [GATEWAYS], nodes_serve,
             ("-gateway",)),
@@ -100,51 +104,24 @@ UPGRADES = [
 ]
 
 
-def live_objects(docs: list[Doc], unready: tuple[str, ...]) -> dict[str, Doc]:
-    """The objects that Kubernetes would have for this rendering, by kind and name."""
-    live = {}
-    for workload in of_kind(docs, *WORKLOADS):
-        name, replicas = workload["metadata"]["name"], workload["spec"]["replicas"]
-        status = {} if name.endswith(unready) else {"readyReplicas": replicas}
-        live[f"{workload['kind']}/{name}"] = {**workload, "status": status}
-        for member in (f"{name}-{ordinal}" for ordinal in range(replicas)):
-            ready = {"type": "Ready", "status": str(not member.endswith(unready))}
-            live[f"Pod/{member}"] = {"spec": pod(workload), "status": {"conditions": [ready]}}
-    return live
-
-
-def check_upgrades(helm: str, chart: Path, kube: str,
-                   claim: Callable[[str, str, bool], None]) -> list[Doc]:
+def check_upgrades(render: Renderer, claim: Claim) -> list[Doc]:
     """Judges every upgrade. Returns the objects of a scale-down that has the pre-upgrade hook."""
-    with tempfile.TemporaryDirectory() as scratch:
-        copy, values = Path(scratch) / "chart", Path(scratch) / "live.json"
-        shutil.copytree(chart, copy)
-        (copy / "templates" / "_lookup.tpl").write_text(LOOKUP)
+    for kind, sets in (("ServiceAccount", ["serviceAccount.create=false", "serviceAccount.name=parents"]),
+                       ("Secret", ["image.pullSecrets[0].name=parents"])):
+        for name in ("parents", "other"):
+            docs, error = render(sets, {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
+            claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
+                  bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
 
-        def render(sets: list[str], live: dict[str, Doc]) -> tuple[list[Doc], str]:
-            values.write_text(json.dumps({"global": {"live": live}}))
-            line = [helm, "template", "rel", str(copy), "--kube-version", kube, "-f", str(values)]
-            line += [word for pair in sets for word in ("--set", pair)]
-            done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
-            return [doc for doc in yaml.safe_load_all(done.stdout) if doc], done.stderr
-
-        for kind, sets in (("ServiceAccount", ["serviceAccount.create=false", "serviceAccount.name=parents"]),
-                           ("Secret", ["image.pullSecrets[0].name=parents"])):
-            for name in ("parents", "other"):
-                docs, error = render(sets, {"ConfigMap/kube-root-ca.crt": {"kind": "ConfigMap"},
-                                            f"{kind}/{name}": {"kind": kind}})
-                claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
-                      bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
-
-        hooked: list[Doc] = []
-        for case in UPGRADES:
-            before, _ = render(case.before, {})
-            after, error = render(case.after, live_objects(before, case.unready))
-            if isinstance(case.outcome, str):
-                holds = not after and case.outcome in error
-            else:
-                holds = bool(after) and case.outcome(after)
-            claim(f"upgrade: {case.name}", f"has the expected outcome\n{error}",
-                  bool(before) and holds)
-            hooked = after if checks_first(after) else hooked
-        return hooked
+    hooked: list[Doc] = []
+    for case in UPGRADES:
+        before, _ = render(case.before, {})
+        after, error = render(case.after, live_objects(before, case.unready))
+        if isinstance(case.outcome, str):
+            holds = not after and case.outcome in error
+        else:
+            holds = bool(after) and case.outcome(after)
+        claim(f"upgrade: {case.name}", f"has the expected outcome\n{error}",
+              bool(before) and holds)
+        hooked = after if checks_first(after) else hooked
+    return hooked
