@@ -4,6 +4,9 @@
 - api: requests to a node's API port.
 - membership: restarts, scaling, lost disks and lost machines.
 - changes: mistakes in values, and other ways to deploy.
+- backups: scheduled backups, and restores from them.
+- storage: an S3 server, and a shell on the backup volume.
+- rollbacks: rejected upgrades and failed rollbacks.
 - versions: the upgrade from the last release.
 - split: moving a customer to a second release.
 """

@@ -32,6 +32,12 @@ class Api:
         lines = self.request("/metrics").splitlines()
         return {float(line.split()[-1]) for line in lines if line.startswith(prefix)}
 
+    def state_use(self) -> float:
+        """The state's size as a fraction of its limit."""
+        used, limit = (max(self.metric(f'roomcast_resource_{name}{{resource="state"}}'))
+                       for name in ("bytes", "max_bytes"))
+        return used / limit
+
     def publish(self, room: str) -> None:
         response = self.request("/v1/publish", {"rooms": [room], "event": "note"})
         require(json.loads(response)["ok"], f"the publish failed: {response}")

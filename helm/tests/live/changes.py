@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from .api import api_of, wait_retained
+from .api import Api, api_of, wait_retained
 from .cluster import FOLDER, NAME, PODS, QUICK, READY, RELEASE, Cluster, Failed, require
 
 INBOX = "settings.retention_by_room./#inbox:*"
@@ -33,24 +33,25 @@ def restricted(cluster: Cluster) -> Iterator[None]:
         cluster.kubectl("label", "namespace", cluster.namespace, f"{label}-")
 
 
+def flood(api: Api) -> Iterator[bool]:
+    """Publishes keyed events to 20 new rooms each, in 40 namespaces. Yields whether a batch was rejected."""
+    for first in itertools.count(step=200):
+        events = [{"namespace": f"/n{n % 40}", "event": "fill", "key": str(n),
+                   "rooms": [f"{n}-{room}".ljust(100, "x") for room in range(20)]}
+                  for n in range(first, first + 200)]
+        response = json.loads(api.request("/v1/publish-batch", {"publishes": events}))
+        yield "outcomes" in response and not any(each["ok"] for each in response["outcomes"])
+
+
 def full_memory(cluster: Cluster) -> None:
-    """Keyed events to 20 new rooms each, in 40 namespaces, until the state is full."""
     cluster.reinstall(*QUICK, "resources.limits.memory=192Mi", "resources.requests.memory=192Mi",
                       "settings.retention_min=10m")
-    numbers = itertools.count()
     with api_of(cluster) as api:
-        def is_batch_rejected() -> bool:
-            events = [{"namespace": f"/n{n % 40}", "event": "fill", "key": str(n),
-                       "rooms": [f"{n}-{room}".ljust(100, "x") for room in range(20)]}
-                      for n in itertools.islice(numbers, 200)]
-            response = json.loads(api.request("/v1/publish-batch", {"publishes": events}))
-            return "outcomes" in response and not any(each["ok"] for each in response["outcomes"])
+        batches = flood(api)
 
         def is_full() -> bool:
-            rejected = [is_batch_rejected() for _ in range(5)]
-            used, limit = (max(api.metric(f'roomcast_resource_{name}{{resource="state"}}'))
-                           for name in ("bytes", "max_bytes"))
-            return all(rejected) and used > limit / 2
+            rejected = list(itertools.islice(batches, 5))
+            return all(rejected) and api.state_use() > 0.5
 
         api.publish("early")
         cluster.wait("a full state to reject publishes", is_full)

@@ -238,23 +238,25 @@ class Cluster:
         self.clear()
         self.apply("install", *values)
 
-    def rejects(self, word: str, *values: str) -> str:
-        """An upgrade with these values must fail with this word. Returns the error."""
-        before = [*self.values]
+    def fails(self, word: str, *words: str) -> str:
+        """This Helm command must fail with this word. Returns the error."""
         try:
-            self.apply("upgrade", *values)
+            self.helm(*words)
         except Failed as error:
             if word not in str(error):
                 raise
             return str(error)
-        else:
-            raise Failed(f"the upgrade to {values} was accepted")
-        finally:
-            self.values = before
+        raise Failed(f"helm {shlex.join(words)} was accepted")
+
+    def rejects(self, word: str, *values: str, verb: str = "upgrade") -> str:
+        """An upgrade with these values must fail with this word. Returns the error."""
+        return self.fails(word, verb, RELEASE, self.chart, "--timeout", f"{READY}s", "--wait",
+                          *self.flags(), *(f"--set={pair}" for pair in values))
 
     def lose_disks(self, *ordinals: int) -> None:
         pods = [f"{NAME}-{ordinal}" for ordinal in ordinals]
-        self.kubectl("delete", "pvc", *(f"data-{pod}" for pod in pods), "--wait=false")
+        claim = self.get("statefulset", NAME)["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]
+        self.kubectl("delete", "pvc", *(f"{claim}-{pod}" for pod in pods), "--wait=false")
         self.kubectl("delete", "pod", *pods, within=120)
 
     def printed(self, heading: str = "") -> list[str]:
@@ -268,9 +270,9 @@ class Cluster:
         line = line.replace(" CHART ", f" {shlex.quote(str(Path(self.chart).resolve()))} ")
         return self.run(["bash", "-c", f"cd {shlex.quote(folder)} && {line}"], READY)
 
-    def back_up(self, folder: str) -> None:
-        """Runs the printed commands. The port-forward prints a line when it listens."""
-        forward, backup, *_ = self.printed("Make a backup")
+    def back_up(self, folder: str, *commands: str) -> None:
+        """Runs these commands, or the printed ones. The port-forward prints a line when it listens."""
+        forward, backup, *_ = commands or self.printed("Make a backup")
         self.shell(f"exec 3< <(exec {forward}) && trap 'kill $!' EXIT && read -r <&3 && {backup}", folder)
 
     def wait_held(self, ordinal: int) -> None:

@@ -11,7 +11,7 @@ import tempfile
 import time
 from collections.abc import Callable
 
-from .cluster import NAME, PODS, READY, RELEASE, Cluster, Failed, LeftOut
+from .cluster import NAME, RELEASE, Cluster, Failed, LeftOut
 
 
 def install(cluster: Cluster) -> None:
@@ -254,11 +254,13 @@ def restored(cluster: Cluster) -> None:
     old, applied = with_history(cluster)
     with tempfile.TemporaryDirectory() as folder:
         cluster.back_up(folder)
-        cluster.kubectl("delete", "statefulset,deployment,pvc", PODS, "--cascade=foreground",
-                        within=READY)
-        cluster.apply("upgrade", "restore.enabled=true", waits=False)
+        cluster.shell("roomcast backup verify roomcast.backup", folder)
+        cluster.uninstall()
+        cluster.apply("install", "persistence.name=data2", "restore.enabled=true", waits=False)
         send, wait, finish = cluster.printed("RESTORE")
         cluster.wait_held(0)
+        send_part = send.replace("roomcast.backup", "<(head -c 100 roomcast.backup)")
+        cluster.shell(f"! {send_part}", folder)
         cluster.shell(send, folder)
         cluster.shell(wait, folder)
         new = expect_successor(cluster, old, applied)
@@ -277,11 +279,20 @@ def recovered(cluster: Cluster) -> None:
     old, applied = with_history(cluster)
     cluster.lose_disks(0, 1)
     cluster.apply("upgrade", "recover.enabled=true", waits=False)
-    pause, *steps = (line.replace(f"{NAME}-N", f"{NAME}-2") for line in cluster.printed("RECOVER"))
-    cluster.shell(pause, ".")
-    cluster.wait_held(2)
-    for line in steps:
-        cluster.shell(line, ".")
+    lines = [line.replace(f"{NAME}-N", f"{NAME}-2") for line in cluster.printed("RECOVER")]
+    save, pause, *start, forward, backup, replace, finish = lines
+    with tempfile.TemporaryDirectory() as folder:
+        cluster.shell(f"{save} && test -s roomcast.log && {pause}", folder)
+        cluster.wait_held(2)
+        for line in start:
+            cluster.shell(line, folder)
+        cluster.back_up(folder, forward, backup)
+        for ordinal in (0, 1):
+            cluster.wait_held(ordinal)
+            cluster.shell(replace.replace(f"{NAME}-M", f"{NAME}-{ordinal}"), folder)
+        cluster.wait("the pods to join",
+                     lambda: cluster.get("statefulset", NAME)["status"].get("readyReplicas") == 3)
+        cluster.shell(finish, folder)
     expect_successor(cluster, old, applied)
 
 
