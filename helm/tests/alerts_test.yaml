@@ -78,6 +78,8 @@ tests:
     input_series:
       - series: 'roomcast_backend_waits_total{namespace="rooms",pod="rel-roomcast-0"}'
         values: 7 9x14 10+1x10
+      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x25
     promql_expr_test:
       - expr: max_over_time(ALERTS{alertstate="firing"}[15m])
         eval_time: 15m

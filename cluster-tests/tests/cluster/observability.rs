@@ -154,7 +154,7 @@ async fn any_node_reports_the_status_of_its_peers_and_names_a_dead_one() {
         "{refused}"
     );
     let said = run(apis[1], &["status"]).await;
-    assert!(said.contains("ERROR    node 3 does not respond"), "{said}");
+    assert!(said.contains("WARNING  node 3 does not respond"), "{said}");
     let silent = http::get(apis[0], "/v1/status?node=3").await.unwrap();
     assert_eq!(silent.status, 503, "{}", silent.body);
 

@@ -1,8 +1,8 @@
 //! The time of the last good backup.
 //!
-//! The time is not part of the replicated state, so recording it needs neither a feature level nor a
-//! new log entry. Each member stores the latest time that it knows in a file. Members exchange their
-//! times when a backup is recorded, and regularly for a member that was down.
+//! The time is not part of the replicated state, so recording it needs neither a feature level nor
+//! a new log entry. Each member stores the latest time that it knows in a file. Members exchange
+//! their times when a backup is recorded, and regularly for a member that was down.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -141,7 +141,7 @@ impl Diagnostics {
         &self.backups
     }
 
-    /// Watches the gateways, the backups and the access settings of all nodes, until the node stops.
+    /// Watches the gateways, the backups and all nodes' access settings until the node stops.
     pub(crate) async fn watch_cluster(
         self: Arc<Self>,
         cluster: Arc<Cluster>,

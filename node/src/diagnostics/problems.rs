@@ -15,7 +15,7 @@ use super::profiles::{self, ConfigWarning, Profile};
 use super::reading::{Reading, Sample};
 use super::remote::QueryError;
 use super::round_trips::RoundTrip;
-use super::rules::{Condition, Level, RULES, Rule, Scope};
+use super::rules::{Condition, Level, RULES, Rule, RuleScope};
 
 /// The window over which a counter's increase is measured. The Prometheus rules use the same.
 const WINDOW: Duration = Duration::from_secs(300);
@@ -132,7 +132,7 @@ impl Problems {
     pub(super) fn require_agreement(&mut self, responding: usize) {
         self.problems.retain(|problem| {
             let scope = Rule::named(&problem.name).map(|rule| rule.scope);
-            scope != Some(Scope::EveryNode) || problem.nodes.len() >= responding
+            scope != Some(RuleScope::EveryNode) || problem.nodes.len() >= responding
         });
     }
 

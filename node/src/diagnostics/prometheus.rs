@@ -4,7 +4,7 @@
 
 use roomcast_platform::metrics::METRICS;
 
-use super::rules::{Condition, Level, RULES, Rule, Scope};
+use super::rules::{Condition, Level, RULES, Rule, RuleScope};
 
 /// The labels by which Prometheus setups usually tell clusters apart.
 const CLUSTER_LABELS: [&str; 3] = ["cluster", "namespace", "job"];
@@ -50,11 +50,11 @@ fn expression(rule: &Rule) -> String {
     let cluster = [&CLUSTER_LABELS[..], &shown].concat().join(", ");
     let (value, comparison) = condition(rule);
     match rule.scope {
-        Scope::Node if omitted.is_empty() => format!("{value}{comparison}"),
-        Scope::Node => format!("max without ({}) ({value}{comparison})", omitted.join(", ")),
-        Scope::AnyNode => format!("max by ({cluster}) ({value}{comparison})"),
+        RuleScope::Node if omitted.is_empty() => format!("{value}{comparison}"),
+        RuleScope::Node => format!("max without ({}) ({value}{comparison})", omitted.join(", ")),
+        RuleScope::AnyNode => format!("max by ({cluster}) ({value}{comparison})"),
         // These rules hold for low values. `max` ignores NaN.
-        Scope::EveryNode => format!("max by ({cluster}) ({value}){comparison}"),
+        RuleScope::EveryNode => format!("max by ({cluster}) ({value}){comparison}"),
     }
 }
 

@@ -33,6 +33,7 @@ const REVIEWED: &[(&str, usize)] = &[
     // Strings, raw text, flat structs, and lists that `tree::check_size` bounds.
     ("node/src/api/http/json/batch.rs", 1),
     ("node/src/api/messages/target.rs", 1),
+    ("node/src/diagnostics/backups.rs", 1),
     ("node/src/diagnostics/explain.rs", 2),
     ("node/src/pubsub/request.rs", 3),
     ("node/src/socketio/connection/cursor.rs", 1),

@@ -44,7 +44,7 @@ pub(super) struct Args {
     /// Refresh every two seconds until interrupted
     #[arg(long, conflicts_with = "json")]
     watch: bool,
-    /// Exit with 1 if the cluster has an error, or with 3 if it has only warnings
+    /// Exit with 1 for an error or a node that is down or not ready, and with 3 for other warnings
     #[arg(long, conflicts_with = "watch")]
     check: bool,
 }
@@ -66,8 +66,7 @@ struct StatusResponse {
 pub(super) struct StatusOutput {
     /// What to print.
     pub(super) text: String,
-    /// Always 0 without `--check`. With it, 1 for an error or when the problems cannot be read, and
-    /// 3 when there are only warnings.
+    /// Always 0 without `--check`. With it, also 1 when the problems cannot be read.
     pub(super) exit_code: u8,
 }
 

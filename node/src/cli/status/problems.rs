@@ -11,6 +11,8 @@ use crate::diagnostics::{Level, NodeHost, NodeName, Problem, Problems};
 /// Exit codes of `status --check`. Code 2 is a usage error.
 const EXIT_ERROR: u8 = 1;
 const EXIT_WARNING: u8 = 3;
+/// These warnings give the exit code of an error, because a script must not stop a further node.
+const NODE_IS_OUT: [&str; 2] = ["PeerDown", "NotReady"];
 /// As wide as a label and the space after it.
 const INDENT: &str = "         ";
 
@@ -19,6 +21,10 @@ pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
     let Some(all) = all else {
         return EXIT_ERROR;
     };
+    let is_out = |problem: &Problem| NODE_IS_OUT.contains(&problem.name.as_str());
+    if all.problems.iter().any(is_out) {
+        return EXIT_ERROR;
+    }
     match all.problems.iter().map(|problem| problem.level).min() {
         Some(Level::Error) => EXIT_ERROR,
         None if all.unreached.is_empty() => 0,
@@ -131,6 +137,17 @@ mod tests {
         ];
         assert_eq!(text.lines().collect::<Vec<_>>(), expected);
         assert_eq!(code, 1);
+    }
+
+    #[test]
+    fn a_node_that_is_out_fails_the_check_although_it_is_only_a_warning() {
+        for (name, expected) in [("PeerDown", 1), ("NotReady", 1), ("DiskFilling", 3)] {
+            let (_, code) = shown(json!({ "problems": [
+                { "level": "warning", "name": name, "nodes": [1], "what": "", "help": "",
+                  "see": "" },
+            ]}));
+            assert_eq!(code, expected, "{name}");
+        }
     }
 
     #[test]

@@ -96,11 +96,13 @@ fn setting_row(key: &Key, command: &Command) -> String {
 /// Adds a section for each command below `parent` that can be run.
 fn add_commands(page: &mut String, parent: &Command, api_rows: &[String]) {
     for command in parent.get_subcommands() {
-        match command.get_name() {
-            "help" => {}
-            _ if command.has_subcommands() => add_commands(page, command, api_rows),
-            _ => add_command(page, command, api_rows),
+        if command.get_name() == "help" {
+            continue;
         }
+        if !command.is_subcommand_required_set() {
+            add_command(page, command, api_rows);
+        }
+        add_commands(page, command, api_rows);
     }
 }
 
@@ -117,7 +119,8 @@ fn add_command(page: &mut String, command: &Command, api_rows: &[String]) {
         };
         usage = usage.replace("[OPTIONS]", options);
     }
-    let usage = usage.trim_start_matches("Usage: ");
+    // A second line would only refer to the subcommands, which have their own sections.
+    let usage = usage.trim_start_matches("Usage: ").lines().next().unwrap();
     push(
         page,
         format_args!("\n## {name}\n\n{about}.\n\n```text\n{usage}\n```\n"),

@@ -27,7 +27,7 @@ fn rules_refer_only_to_existing_metrics_and_labels() {
             rule.condition,
             Condition::Unset | Condition::FractionAtMost(..)
         );
-        assert!(rule.scope != Scope::EveryNode || holds_for_low_values);
+        assert!(rule.scope != RuleScope::EveryNode || holds_for_low_values);
         let page = rule.see.split('#').next().unwrap();
         assert!(root().join("docs").join(page).exists(), "{page}");
     }

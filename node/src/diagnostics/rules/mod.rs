@@ -48,7 +48,7 @@ pub(crate) enum Condition {
 
 /// The nodes on which a condition must hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum RuleScope {
     /// Each node raises its own alert.
     Node,
     /// The cluster raises one alert if any node meets the condition.
@@ -73,7 +73,7 @@ pub(crate) struct Rule {
     /// The condition.
     pub condition: Condition,
     /// The nodes on which the condition must hold.
-    pub scope: Scope,
+    pub scope: RuleScope,
     /// The metric to use for nodes of earlier versions, which lack `metric`.
     pub earlier_metric: Option<&'static str>,
     /// How many minutes the condition must hold before Prometheus fires the alert.
@@ -101,7 +101,7 @@ const fn rule(name: &'static str, metric: &'static str, condition: Condition) ->
         metric,
         label: None,
         condition,
-        scope: Scope::Node,
+        scope: RuleScope::Node,
         earlier_metric: None,
         minutes: 1,
         what: "",

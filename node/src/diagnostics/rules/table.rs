@@ -1,6 +1,6 @@
 //! The table of alert rules.
 
-use super::{Condition, Level, Rule, Scope, rule};
+use super::{Condition, Level, Rule, RuleScope, rule};
 use crate::diagnostics::{details, overload, service};
 
 /// The effects of anything that can leave a group without a working majority.
@@ -41,7 +41,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "events are lost, because no member has an intact copy: their readers are told \
              of a gap",
         help: "check the disks of all members; `roomcast status` and the server log name the \
@@ -56,7 +56,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "damaged disks may have lost the last writes before the nodes stopped: readers are \
              told of a gap",
         help: "check the disks, and repeat the last writes that are missing; this alert ends after \
@@ -71,7 +71,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "there are two clusters, and the nodes of the younger one have stopped serving",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
@@ -85,7 +85,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a node of another cluster responds at the address of a member or seed",
         help: TWO_CLUSTERS_HELP,
         see: "guides/monitoring.md#two-clusters",
@@ -99,7 +99,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "the last good backup is older than backup-max-age, or none was made in that time",
         help: "check the log of the job that makes the backups, and run it again",
         see: "guides/disks.md#scheduled-backups",
@@ -137,7 +137,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("DiskFull", "roomcast_log_space_low", Condition::Above(0.0))
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "node {node} does not respond",
         help: "check the node's server log and restart it; if its disk is lost, replace it with a \
              new node",
@@ -213,7 +213,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::EveryNode,
+        scope: RuleScope::EveryNode,
         what: "no quorum: at most half of the voters respond, so nothing can be published",
         help: "start the voters that do not respond",
         see: "guides/disks.md#when-a-majority-is-lost",
@@ -226,7 +226,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a membership change has not finished: the cluster may tolerate fewer failures",
         help: "a change normally finishes within seconds; until it does, keep all members running \
              and do not remove any",
@@ -260,7 +260,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("NotReady", "roomcast_ready", Condition::Below(1.0))
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "the cluster has two voters: it stops if either one fails",
         help: "add a third node",
         see: "guides/cluster.md#members",
@@ -268,7 +268,7 @@ pub(crate) const RULES: &[Rule] = &[
         ..rule("TwoVoters", "roomcast_voters", Condition::Equal(2.0))
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a gateway does not respond: its clients get no events until they reconnect",
         help: "restart the gateway, or fix the network between it and the members",
         see: "guides/monitoring.md#lost-gateways",
@@ -292,7 +292,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("resource", "state")),
         what: "the replicated state takes more than 60% of its memory: from 67%, the largest \
              namespace's events and sessions can be rejected",
@@ -336,7 +336,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "clients are waiting for a backend that is not connected",
         help: "start the backend that serves their namespace, and check its log",
         see: "reference/grpc.md#when-no-backend-is-connected",
@@ -350,12 +350,12 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("result", "no_namespace")),
         what: "clients are rejected because no backend or handler serves their namespace: they do \
              not reconnect automatically",
-        help: "start the backend of the namespace that `roomcast status` names, or correct the name \
-             in the clients",
+        help: "start the backend of the namespace that `roomcast status` names, or correct the \
+             name in the clients",
         see: "reference/grpc.md#when-no-backend-is-connected",
         minutes: 10,
         details: details::unserved,
@@ -367,7 +367,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("outcome", "failed")),
         what: "webhook calls to an application are failing",
         help: "check the application's log, and whether it responds within webhook-deadline",
@@ -383,7 +383,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::EveryNode,
+        scope: RuleScope::EveryNode,
         earlier_metric: Some("roomcast_ready"),
         what: "no node accepts new clients",
         help: "start the nodes or gateways that serve clients; if they are running, `roomcast \
@@ -398,7 +398,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("operation", "connect")),
         what: "clients cannot connect to at least one namespace",
         help: OUTAGE_HELP,
@@ -412,7 +412,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("operation", "!connect")),
         what: "events cannot be published, or passed to the application, in at least one namespace",
         help: OUTAGE_HELP,
@@ -426,7 +426,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "the certificate of the {port} port has expired: new connections to it fail",
         help: CERTIFICATE_HELP,
         see: "guides/networking.md#replacing-a-certificate",
@@ -462,7 +462,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a split is unfinished: the namespaces that are moving accept no clients or events",
         help: "`roomcast namespace list` names them; run `roomcast split finish` or `roomcast \
              split abandon` with the old cell in `--api`",
@@ -475,7 +475,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a change of retention hides events: they are deleted when its grace period ends",
         help: "to restore the events, put the previous retention settings back; to delete them \
              now, run `roomcast config confirm`",
@@ -488,7 +488,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "access settings differ between nodes: a client's permissions depend on its node",
         help: "unless a change is still rolling out, give every node the same value of the \
              setting that `roomcast status` names",
@@ -515,7 +515,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         level: Level::Error,
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "this node has no keys of the token provider {issuer}: clients with its tokens \
              cannot connect",
         help: "look up the reason in the node's server log; check jwt-issuers, jwt-jwks-urls, \
@@ -529,7 +529,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("outcome", "later")),
         what: "a provider of client tokens is unreachable: new clients with its tokens must wait",
         help: "check that the nodes can reach the URLs in jwt-issuers",
@@ -565,7 +565,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         label: Some(("outcome", "!verified|later")),
         what: "client tokens are being rejected: {outcome}",
         help: "run `roomcast explain --refused` to list the rejections; for token_expired, have \
@@ -589,7 +589,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a retention limit evicts events that are younger than resume-window: clients in \
              the busiest rooms may fail to recover their sessions",
         help: "raise retention-count and retention-bytes, or shorten resume-window; the server \
@@ -602,7 +602,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "a retention limit evicts events that retention-by-room should retain",
         help: "raise retention-count and retention-bytes; the server log names the namespace",
         see: "guides/settings.md#retention-for-specific-rooms",
@@ -613,7 +613,7 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        scope: Scope::AnyNode,
+        scope: RuleScope::AnyNode,
         what: "keys-max evicts idempotency keys that are younger than key-window: a late retry \
              can publish an event twice",
         help: "raise keys-max, or shorten key-window; the server log names the namespace",
