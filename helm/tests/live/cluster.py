@@ -222,10 +222,11 @@ class Cluster:
             raise Failed(f"the pods are in the clusters {clusters}; pod 0 has the voters {voters}")
         return clusters.pop()
 
-    def uninstall(self) -> None:
+    def uninstall(self, release: str = RELEASE) -> None:
         """Keeps the disks."""
-        self.helm("uninstall", RELEASE, "--wait", "--ignore-not-found")
-        self.wait("the pods to end", lambda: not self.get("pods", PODS)["items"])
+        self.helm("uninstall", release, "--wait", "--ignore-not-found")
+        pods = f"-lapp.kubernetes.io/instance={release}"
+        self.wait("the pods to end", lambda: not self.get("pods", pods)["items"])
 
     def clear(self) -> None:
         """Removes the release with its disks and values."""

@@ -101,7 +101,7 @@ def subchart(cluster: Cluster) -> None:
             cluster.kubectl("rollout", "restart", "statefulset/shop-rooms")
             cluster.kubectl("rollout", "status", "statefulset/shop-rooms", within=180)
         finally:
-            cluster.helm("uninstall", "shop", "--cascade=foreground", "--wait", "--ignore-not-found")
+            cluster.uninstall("shop")
 
 
 STEPS: dict[str, Callable[[Cluster], None]] = {
