@@ -71,6 +71,10 @@ def has_core_nodes(cluster: Cluster) -> bool:
     return "core" in spec["containers"][0]["args"]
 
 
+def gateway_count(cluster: Cluster) -> int:
+    return int(cluster.get("deployment", f"{NAME}-gateway")["spec"]["replicas"])
+
+
 def gateways(cluster: Cluster) -> None:
     with cluster.load():
         # Gateways that cannot be scheduled must not take the clients from the nodes.
@@ -87,9 +91,17 @@ def gateways(cluster: Cluster) -> None:
         if not has_core_nodes(cluster):
             raise Failed("the nodes still serve clients beside ready gateways")
         cluster.apply("upgrade", "gateway.autoscaling.enabled=true")
-        if cluster.get("deployment", f"{NAME}-gateway")["spec"]["replicas"] != 4:
+        if gateway_count(cluster) != 4:
             raise Failed("turning autoscaling on changed the number of gateways")
-        cluster.apply("upgrade", "gateway.autoscaling.enabled=false", "gateway.replicas=1")
+        # The autoscaler enforces its maximum without metrics, and then owns the field.
+        cluster.apply("upgrade", "gateway.autoscaling.maxReplicas=3")
+        cluster.wait("the autoscaler to remove a gateway", lambda: gateway_count(cluster) == 3)
+        cluster.kubectl("delete", "hpa", f"{NAME}-gateway")
+        cluster.values += ["gateway.autoscaling.enabled=false", "gateway.replicas=1"]
+        force = [] if cluster.helm("version", "--short").startswith("v3.") else ["--force-conflicts"]
+        cluster.helm("upgrade", RELEASE, cluster.chart, "--wait", *force, *cluster.flags())
+        if gateway_count(cluster) != 1:
+            raise Failed("turning autoscaling off did not set the number of gateways")
         cluster.rejects("core.role=all", "gateway.enabled=false")
         # First the nodes serve clients again, then the gateways go.
         cluster.apply("upgrade", "core.role=all")
