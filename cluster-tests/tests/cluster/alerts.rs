@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use axum::routing::post;
 use roomcast_cluster_tests::alerts::critical;
 use roomcast_cluster_tests::backend::{NAMESPACE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
@@ -14,7 +15,7 @@ use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::wait::{ensure, eventually};
 use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::time::{Instant, sleep};
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -82,23 +83,36 @@ async fn a_missing_backend_is_critical_and_a_namespace_that_only_matches_a_patte
 async fn an_unreachable_webhook_is_critical_and_errors_for_one_stranger_are_not() {
     let listener = TcpListener::bind(loopback(0)).await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
+    // A panic closes the connection without a response, as an exception does in many servers.
+    let crash_on_event = async |body: String| {
+        assert!(!body.contains("poison"), "the application has crashed");
+        "{}"
+    };
     let application = axum::Router::new()
-        .route(
-            "/throws",
-            axum::routing::post(StatusCode::INTERNAL_SERVER_ERROR),
-        )
-        .fallback(StatusCode::BAD_GATEWAY);
+        .route("/throws", post(StatusCode::INTERNAL_SERVER_ERROR))
+        .route("/proxied", post(StatusCode::BAD_GATEWAY))
+        .route("/crashes", post(crash_on_event));
     tokio::spawn(axum::serve(listener, application).into_future());
+    // A socket that does not listen refuses connections, and keeps its port.
+    let closed = TcpSocket::new_v4().unwrap();
+    closed.bind(loopback(0)).unwrap();
+    let hooks = ["/throws", "/proxied", "/crashes"].map(|path| format!("{path}={url}{path},"));
+    let hooks = hooks.concat() + &format!("/down=http://{}", closed.local_addr().unwrap());
     let spec = ClusterSpec::new(1)
-        .flag(
-            "--webhooks",
-            &format!("/throws={url}/throws,/down={url}/down"),
-        )
+        .flag("--webhooks", &hooks)
         .flag("--webhook-timeout", "500ms")
         .flag("--webhook-deadline", "500ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (api, client) = (cluster.addrs[0].api, cluster.addrs[0].client);
-    check_harmless(&cluster, &["/throws"]).await;
+    let poison = async {
+        let started = Instant::now();
+        while started.elapsed() < OUTLASTING {
+            let mut session = connect(client, "/crashes").await.unwrap();
+            session.ask("poison", &[]).await.ok();
+            sleep(POLL).await;
+        }
+    };
+    tokio::join!(poison, check_harmless(&cluster, &["/throws", "/proxied"]));
     let attempt = async || connect(client, "/down").await;
     let text = until_alerts(api, &["ConnectsFailing"], attempt).await;
     assert!(text.contains("the webhook is unreachable"), "{text}");

@@ -472,10 +472,7 @@ fn report_failed_call(socket: &Socket, code: Code) {
         _ if code.is_deliberate() => return,
         Code::Unavailable => (Affects::Everyone, NO_BACKEND),
         // The client's own event may be the cause.
-        _ => (
-            Affects::User(socket.user()),
-            "the backend does not respond in time",
-        ),
+        _ => (socket.affected(), "the backend does not respond in time"),
     };
     socket
         .outages()

@@ -98,7 +98,7 @@ impl Addresses {
 }
 
 /// Reduces an IPv6 address to its /64 prefix, because one household or server controls all of it.
-fn network_of(address: IpAddr) -> IpAddr {
+pub(crate) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
         address @ IpAddr::V4(_) => address,

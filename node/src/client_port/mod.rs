@@ -53,7 +53,7 @@ mod bundle;
 mod tests;
 
 pub use addresses::Addresses;
-pub(crate) use addresses::user_at;
+pub(crate) use addresses::{network_of, user_at};
 pub use bundle::{BundleError, ClientBundle};
 pub use compression::Compression;
 pub use cors::Cors;

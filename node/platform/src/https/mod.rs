@@ -38,6 +38,24 @@ const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 /// the connections that wait for a pool took over 100 MiB.
 const BUFFER_BYTES_MAX: usize = 32 * 1024;
 
+/// Why a request got no response.
+#[derive(Debug)]
+pub struct SendError {
+    /// Names the causes, and contains no credentials.
+    pub message: String,
+    /// Whether no connection was opened, so that the request's content cannot be the cause.
+    pub is_unreachable: bool,
+}
+
+impl From<String> for SendError {
+    fn from(message: String) -> Self {
+        Self {
+            message,
+            is_unreachable: false,
+        }
+    }
+}
+
 /// An HTTP/1.1 client with a connection pool. It follows no redirects.
 #[derive(Debug)]
 pub struct Client {
@@ -75,8 +93,8 @@ impl Client {
     /// Sends a request. A user and password in its URL are sent as Basic authentication.
     ///
     /// # Errors
-    /// No response arrived. The message names the causes, and contains no credentials.
-    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, String> {
+    /// No response arrived.
+    pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Incoming>, SendError> {
         if let Some((url, credentials)) = url::split_credentials(request.uri()) {
             *request.uri_mut() = url;
             request.headers_mut().insert(AUTHORIZATION, credentials);
@@ -92,11 +110,14 @@ impl Client {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
         let response = self.http.request(request.map(Full::new)).await;
-        response.map_err(|error| match with_causes(&error) {
-            causes if causes.contains("UnknownIssuer") => {
-                format!("{causes} (the certificate is not from a trusted CA)")
-            }
-            causes => causes,
+        response.map_err(|error| SendError {
+            is_unreachable: error.is_connect(),
+            message: match with_causes(&error) {
+                causes if causes.contains("UnknownIssuer") => {
+                    format!("{causes} (the certificate is not from a trusted CA)")
+                }
+                causes => causes,
+            },
         })
     }
 

@@ -45,7 +45,8 @@ async fn get(url: &str, port: u16, ca_file: Option<&Path>) -> Result<(), String>
     ]);
     let client = Client::new(false, ca_file, proxies, Duration::from_secs(30)).unwrap();
     let request = Request::get(url).body(Bytes::new()).unwrap();
-    client.send(request).await.map(drop)
+    let sent = client.send(request).await;
+    sent.map(drop).map_err(|error| error.message)
 }
 
 #[tokio::test]

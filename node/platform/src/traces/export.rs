@@ -155,7 +155,7 @@ impl Collector {
                         https::retry_after(response.headers(), SystemTime::now()),
                     )
                 }
-                Ok(Err(why)) => (why, None),
+                Ok(Err(error)) => (error.message, None),
                 // The collector may have the spans, and more waiting would overflow the queue.
                 Err(_) => return Err("request timed out".to_owned()),
             };

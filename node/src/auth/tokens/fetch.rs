@@ -77,7 +77,8 @@ impl Client {
             .header(ACCEPT, "application/json, application/jwk-set+json")
             .body(Bytes::new())
             .map_err(|error| error.to_string())?;
-        let response = self.http.send(request).await.map_err(|why| problem(&why))?;
+        let response = self.http.send(request).await;
+        let response = response.map_err(|error| problem(&error.message))?;
         match response.status() {
             StatusCode::OK => {}
             status if status.is_redirection() => {

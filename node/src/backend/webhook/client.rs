@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 use hyper::body::Body;
 use rand::Rng;
 use roomcast_platform::clock::unix_time;
-use roomcast_platform::https::{self, Proxies, retry_after};
+use roomcast_platform::https::{self, Proxies, SendError, retry_after};
 use roomcast_platform::limiter::{Limiter, NamespaceKey, table};
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::{Memory, Pool};
@@ -43,9 +43,6 @@ pub(super) enum DeliveryError {
     /// Too many requests are in flight, so no attempt was made.
     Overloaded,
 }
-
-/// A proxy responds with these if it has no application behind it.
-const DOWN_STATUSES: [StatusCode; 2] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE];
 
 /// The response to one attempt.
 struct Response {
@@ -137,8 +134,7 @@ impl Client {
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
             is_down = match &attempt {
-                Ok(Ok(response)) => DOWN_STATUSES.contains(&response.status),
-                Ok(Err(error)) => error != TIMED_OUT,
+                Ok(outcome) => outcome.as_ref().is_err_and(|error| error.is_unreachable),
                 // The deadline has cut this attempt short.
                 Err(_) => is_down,
             };
@@ -151,7 +147,7 @@ impl Client {
                     return Err(DeliveryError::Refused(status, body));
                 }
                 Ok(Ok(response)) => (format!("status {}", response.status), response.retry_after),
-                Ok(Err(error)) => (error, None),
+                Ok(Err(error)) => (error.message, None),
                 Err(_) => (TIMED_OUT.to_owned(), None),
             };
             metrics::webhook_retries().increment(1);
@@ -161,7 +157,7 @@ impl Client {
             let delay = delay.unwrap_or_default();
             let next = Instant::now() + spread + delay.min(limits::WEBHOOK_RETRY_AFTER_MAX);
             if next >= deadline {
-                // Unlike an error or a timeout, this cannot be the result of one client's input.
+                // One client's input can cause any other failure, even a proxy's 502 or 503.
                 if let Some(activity) = activity.filter(|_| is_down) {
                     let reason = "the webhook is unreachable";
                     self.outages
@@ -181,7 +177,7 @@ impl Client {
         });
     }
 
-    async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Response, String> {
+    async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Response, SendError> {
         let mut request = Request::builder()
             .method(Method::POST)
             .uri(url)
@@ -193,7 +189,7 @@ impl Client {
         request.headers_mut().extend(signed);
         let until = Instant::now() + self.timeout;
         let response = timeout_at(until, self.http.send(request)).await;
-        let response = response.map_err(|_| TIMED_OUT)??;
+        let response = response.map_err(|_| TIMED_OUT.to_owned())??;
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
         let body = read_body(&self.bodies, url, response.into_body(), until).await?;

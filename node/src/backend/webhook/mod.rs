@@ -34,7 +34,7 @@ use roomcast_platform::limiter::{Limiter, NamespaceKey, User, UserInNamespace, t
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
-use roomcast_platform::outages::{Activity, Affects};
+use roomcast_platform::outages::Activity;
 use roomcast_types::limits;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -112,11 +112,10 @@ impl Webhook {
                 socket.outages().succeeded(Activity::Call, namespace)
             }
             Err(DeliveryError::Failed | DeliveryError::Overloaded) => {
-                let affects = Affects::User(socket.user());
                 socket.outages().failed(
                     Activity::Call,
                     namespace,
-                    affects,
+                    socket.affected(),
                     "the webhook's calls fail",
                 );
             }

@@ -450,7 +450,7 @@ impl Connecting {
         let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
         let decided = decided.unwrap_or(Err(Unadmitted::Later));
         if matches!(decided, Err(Unadmitted::Later)) {
-            self.report_undecided(claims, resumed);
+            self.report_undecided(claims);
         }
         let mut decision = decided?;
         if let Some(claims) = claims {

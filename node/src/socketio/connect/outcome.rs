@@ -4,7 +4,6 @@ use roomcast_cluster::OperationError;
 use roomcast_platform::limiter::User;
 use roomcast_platform::metrics;
 use roomcast_platform::outages::{Activity, Affects};
-use roomcast_types::ids::SocketId;
 
 use super::failure::AttachError;
 use super::{AttachedSocket, Connecting};
@@ -44,9 +43,8 @@ impl Connecting {
             .failed(Activity::Connect, &self.namespace, affects, reason);
     }
 
-    /// Reports that the handler could not decide. The client's own input may have caused that, so
-    /// a client without a token or a session counts by its address.
-    pub(super) fn report_undecided(&self, claims: Option<&Claims>, session: Option<SocketId>) {
+    /// Reports that the handler could not decide. The client's own input may have caused that.
+    pub(super) fn report_undecided(&self, claims: Option<&Claims>) {
         let is_fenced = || {
             self.group()
                 .with_state(|it| it.fence(&self.namespace).is_some())
@@ -54,16 +52,11 @@ impl Connecting {
         if !self.handler.is_expected(&self.namespace) || is_fenced() {
             return;
         }
-        let user = match (claims.and_then(Claims::subject), session) {
-            (Some(identity), _) => User::new(identity),
-            (None, Some(session)) => User::new(session),
-            (None, None) => User::new(self.handshake.remote.ip()),
-        };
         let reason = "the application does not decide about connects";
         self.group().outages().failed(
             Activity::Connect,
             &self.namespace,
-            Affects::User(user),
+            self.affected(claims),
             reason,
         );
     }

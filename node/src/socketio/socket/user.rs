@@ -4,11 +4,11 @@ use std::hash::Hash;
 use std::net::IpAddr;
 
 use roomcast_platform::limiter::{Permit, User};
-use roomcast_platform::outages::Outages;
+use roomcast_platform::outages::{Affects, Outages};
 
 use super::Socket;
 use crate::auth::jwt::Claims;
-use crate::client_port::user_at;
+use crate::client_port::{network_of, user_at};
 use crate::socketio::connect::Connecting;
 use crate::socketio::handler::Unadmitted;
 
@@ -21,7 +21,21 @@ fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> Us
     }
 }
 
+/// Whom a failure affects if the client's own input can be its cause. Guests count by address, even
+/// by a private one, because a stranger can open any number of connections.
+fn affected(identity: Option<&str>, address: IpAddr) -> Affects {
+    Affects::User(match identity {
+        Some(identity) => User::new(("identity", identity)),
+        None => User::new(("address", network_of(address))),
+    })
+}
+
 impl Connecting {
+    /// See [`affected`].
+    pub(crate) fn affected(&self, claims: Option<&Claims>) -> Affects {
+        affected(claims.and_then(Claims::subject), self.handshake.remote.ip())
+    }
+
     /// Waits until the handler may be asked about one more connect of a token's identity. A client
     /// without a token does not wait, because only the handler can identify it.
     pub(crate) async fn admission_permit(
@@ -54,6 +68,11 @@ impl Socket {
             .local
             .user
             .get_or_init(|| user_of(self.identity(), address, session.sid()))
+    }
+
+    /// See [`affected`].
+    pub(crate) fn affected(&self) -> Affects {
+        affected(self.identity(), self.handshake.remote.ip())
     }
 
     /// This node's detection of outages.
