@@ -202,7 +202,7 @@ groups:
           manual: "guides/overload.md#finding-the-cause"
       - alert: RoomcastStateFilling
         expr: "max by (cluster, namespace, job) (roomcast_resource_bytes{resource=\"state\"} / (roomcast_resource_max_bytes > 0) > 0.6)"
-        for: 5m
+        for: 1m
         labels:
           severity: warning
         annotations:
@@ -270,7 +270,7 @@ groups:
           severity: critical
         annotations:
           summary: "clients cannot connect to at least one namespace"
-          description: "run `roomcast status`, which names the namespaces and the cause; see docs/guides/monitoring.md#critical-alerts"
+          description: "`roomcast status` names each namespace with its cause; follow the advice of the warning about that cause; see docs/guides/monitoring.md#critical-alerts"
           manual: "guides/monitoring.md#critical-alerts"
       - alert: RoomcastPublishesFailing
         expr: "max by (cluster, namespace, job) (roomcast_failing_namespaces{operation!~\"connect\"} > 0)"
@@ -279,7 +279,7 @@ groups:
           severity: critical
         annotations:
           summary: "events cannot be published, or passed to the application, in at least one namespace"
-          description: "run `roomcast status`, which names the namespaces and the cause; see docs/guides/monitoring.md#critical-alerts"
+          description: "`roomcast status` names each namespace with its cause; follow the advice of the warning about that cause; see docs/guides/monitoring.md#critical-alerts"
           manual: "guides/monitoring.md#critical-alerts"
       - alert: RoomcastCertificateExpired
         expr: "max by (cluster, namespace, job, port) (roomcast_certificate_remaining_seconds < 0)"

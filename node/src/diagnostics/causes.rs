@@ -117,14 +117,21 @@ mod tests {
 
     #[test]
     fn a_warning_that_causes_an_error_is_an_error() {
-        assert_eq!(problems(&[("SlowPeer", 1)])[0].level, Level::Warning);
-        let seen = [("DiskDamaged", 1), ("ConnectsFailing", 2), ("SlowPeer", 1)];
-        assert_eq!(problems(&seen)[1].level, Level::Error);
-        let expected = [
-            "DiskDamaged 1",
-            "SlowPeer 1",
-            "ConnectsFailing 2 < SlowPeer",
-        ];
+        assert_eq!(problems(&[("PeerDown", 1)])[0].level, Level::Warning);
+        let seen = [("DiskDamaged", 1), ("NoQuorum", 2), ("PeerDown", 1)];
+        assert_eq!(problems(&seen)[0].level, Level::Error);
+        let expected = ["PeerDown 1", "NoQuorum 2 < PeerDown", "DiskDamaged 1"];
         assert_eq!(outline(&seen), expected);
+    }
+
+    #[test]
+    fn an_outage_is_not_blamed_on_a_warning() {
+        let seen = [
+            ("DiskFull", 1),
+            ("StateFilling", 1),
+            ("BackendAway", 1),
+            ("ConnectsFailing", 1),
+        ];
+        assert_eq!(outline(&seen)[0], "ConnectsFailing 1");
     }
 }

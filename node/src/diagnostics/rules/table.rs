@@ -4,22 +4,17 @@ use super::{Condition, Level, Rule, RuleScope, rule};
 use crate::diagnostics::{details, overload, service};
 
 /// The effects of anything that can leave a group without a working majority.
-const STALLS_GROUPS: &[&str] = &[
-    "MembershipChangePending",
-    "NoLeader",
-    "ConnectsFailing",
-    "PublishesFailing",
-];
+const STALLS_GROUPS: &[&str] = &["MembershipChangePending", "NoLeader"];
 /// The effects on a node that cannot serve.
 const STOPS_NODE: &[&str] = &["NoLeader", "NotReady"];
-/// The effects of anything that rejects the requests of clients.
-const FAILS_REQUESTS: &[&str] = &["ConnectsFailing", "PublishesFailing"];
 /// The advice for both rules about a second cluster.
 const TWO_CLUSTERS_HELP: &str = "move the data directories of the younger cluster's nodes aside \
     and restart those nodes, so that they join the older cluster; if the address was reassigned \
     to another cluster on purpose, remove that member (`roomcast remove-node`) or seed";
-/// The advice for both rules about failing requests.
-const OUTAGE_HELP: &str = "run `roomcast status`, which names the namespaces and the cause";
+/// The advice for both rules about failing requests. They are no other rule's effect, because their
+/// details name the cause, and a warning that holds at the same time may be unrelated.
+const OUTAGE_HELP: &str = "`roomcast status` names each namespace with its cause; follow the advice \
+    of the warning about that cause";
 /// The advice for both rules about a certificate.
 const CERTIFICATE_HELP: &str =
     "write a new certificate to the certificate file; the node reloads it automatically";
@@ -299,8 +294,6 @@ pub(crate) const RULES: &[Rule] = &[
         help: "give all members more memory, or retain fewer events; `roomcast status` names the \
              largest namespace",
         see: "guides/overload.md#the-memory-limit",
-        minutes: 5,
-        effects: FAILS_REQUESTS,
         details: overload::details,
         ..rule(
             "StateFilling",
@@ -315,7 +308,6 @@ pub(crate) const RULES: &[Rule] = &[
             memory, more CPU time or faster disks",
         see: "guides/overload.md#finding-the-cause",
         details: overload::details,
-        effects: FAILS_REQUESTS,
         ..rule(
             "Overloaded",
             "roomcast_overloads_total",
@@ -340,7 +332,6 @@ pub(crate) const RULES: &[Rule] = &[
         what: "clients are waiting for a backend that is not connected",
         help: "start the backend that serves their namespace, and check its log",
         see: "reference/grpc.md#when-no-backend-is-connected",
-        effects: FAILS_REQUESTS,
         // This outlasts the increase that one restart of a backend causes.
         minutes: 6,
         ..rule(
@@ -372,7 +363,6 @@ pub(crate) const RULES: &[Rule] = &[
         what: "webhook calls to an application are failing",
         help: "check the application's log, and whether it responds within webhook-deadline",
         see: "guides/webhooks.md",
-        effects: FAILS_REQUESTS,
         // This outlasts the increase that one failure causes.
         minutes: 6,
         ..rule(
