@@ -214,6 +214,7 @@ impl Memory {
         let part = bytes / self.state_parts.max(1) as u64;
         part.saturating_mul(32 * 3 / 2)
             .saturating_add(limits::MEMORY_BASE_BYTES as u64)
+            .max(limits::MEMORY_LIMIT_MIN)
     }
 
     /// The bytes for recent log entries of all groups.

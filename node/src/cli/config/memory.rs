@@ -11,6 +11,9 @@ use crate::config::{NodeConfig, Role};
 
 /// The suggested limit lets the state grow by this fraction, so that it still passes a later check.
 const GROWTH_DIVISOR: u64 = 8;
+/// This fraction of the capacity must stay unused. The groups reject growth a little early, because
+/// they know each other's size only with a delay.
+const MARGIN_DIVISOR: u64 = 20;
 
 /// Returns the text to print, or the reason why the limit is too low.
 pub(super) async fn check(config: &NodeConfig, tls: Option<&MemberTls>) -> Result<String, String> {
@@ -59,7 +62,7 @@ fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<Strin
     let facts = format!(
         "the cluster's state takes {size}, and a memory limit of {limit} has {part} for it"
     );
-    if demand.fits(capacity) {
+    if demand.fits(capacity - capacity / MARGIN_DIVISOR) {
         Ok(facts)
     } else if role == Role::Gateway {
         // Only the gateway's own program knows whether it embeds an application.
@@ -69,12 +72,12 @@ fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<Strin
         ))
     } else if capacity >= running.capacity {
         Ok(format!(
-            "WARNING  {facts}, so the state stays full; raise memory-limit, or the container's \
+            "WARNING  {facts}, so the state is full or nearly full; raise memory-limit, or the container's \
              limit, to {needed}"
         ))
     } else {
         Err(format!(
-            "{facts}, so publishes or connects would be rejected; keep the present limit, or set \
+            "{facts}, so publishes or connects could be rejected; keep the present limit, or set \
              memory-limit, or the container's limit, to at least {needed}"
         ))
     }
@@ -102,6 +105,8 @@ mod tests {
         for (role, mebibytes, state, passes) in [
             (Role::All, 256, running(60, 0, 40), true),
             (Role::All, 256, running(60, 0, 1), false),
+            (Role::All, 256, running(54, 0, 1), false),
+            (Role::All, 256, running(50, 0, 1), true),
             (Role::All, 256, running(70, 0, 40), false),
             (Role::Core, 256, running(70, 0, 40), true),
             (Role::All, 256, running(0, 55, 40), true),
