@@ -55,7 +55,10 @@ restored=$(practice_api 1 status | jq .cluster_id)
 practice_publish 1 uncopied
 # Bad input: a copy that was interrupted.
 cp -a copies/data2 partial && rm -r partial/log
-rejected roomcast recover --data-dir partial
+rejected roomcast recover --verify --data-dir partial
+# Bad input: a copy with one damaged event.
+cp -a copies/data2 damaged && LC_ALL=C sed -i 's/restored/restorez/g' damaged/log/log-*
+rejected roomcast recover --verify --data-dir damaged
 
 ### starting-from-a-copy
 practice_history 2 "first second third restored uncopied"

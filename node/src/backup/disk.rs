@@ -80,6 +80,11 @@ impl DirectoryContents {
         self.node.may_be_old()
     }
 
+    /// See [`StoppedNode::has_lost_entries`].
+    pub(crate) fn has_lost_entries(&self) -> bool {
+        self.node.has_lost_entries()
+    }
+
     pub(crate) fn groups(&self) -> &[StoredGroup] {
         &self.groups
     }

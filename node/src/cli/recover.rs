@@ -29,6 +29,9 @@ pub(super) struct Args {
     /// Bootstrap a new cluster from this disk, although acknowledged events may be missing
     #[arg(id = ACCEPT, long = ACCEPT)]
     accept_missing_events: bool,
+    /// Fail if the disk has lost any entry or event. Use it before you rely on a copy
+    #[arg(long, conflicts_with_all = [ACCEPT, "pause"])]
+    verify: bool,
     /// For an init container: wait for SIGTERM, so that the node stays stopped
     #[arg(long, conflicts_with = ACCEPT)]
     pause: bool,
@@ -46,6 +49,13 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
     let disk = DirectoryContents::read(&config.data_dir)?;
     let dir = config.data_dir.display().to_string();
     let mut output = report(&dir, &disk);
+    if args.verify {
+        let lacks_events = disk.groups().iter().any(|it| !it.lacking.is_empty());
+        return match lacks_events || disk.has_lost_entries() {
+            true => Err(format!("the disk is damaged or incomplete\n{output}").into()),
+            false => Ok(output + "\nno damage was found"),
+        };
+    }
     if !args.accept_missing_events {
         write!(
             output,
@@ -142,11 +152,13 @@ fn report(dir: &str, disk: &DirectoryContents) -> String {
              had received a snapshot, but not yet all of its events"
         ));
     }
-    if disk.may_be_old() {
+    if disk.has_lost_entries() {
         output.push_str(
-            "\nthis disk is a copy or has lost the end of its log: the node may have had newer \
-             entries (a damaged entry after the snapshot ends its group's log)",
+            "\nthis disk has lost a part of its log: the node may have had newer entries (a \
+             damaged entry after the snapshot ends its group's log)",
         );
+    } else if disk.may_be_old() {
+        output.push_str("\nthis disk is a copy: the node may have had newer entries");
     }
     output
 }

@@ -86,9 +86,12 @@ impl StoppedNode {
     /// Whether the disk may be out of date: the log has lost durable data, or the directory is a
     /// copy.
     pub fn may_be_old(&self) -> bool {
-        self.wal.has_loss()
-            || self.holes.iter().any(Option::is_some)
-            || generation::is_in_doubt(&self.dir)
+        self.has_lost_entries() || generation::is_in_doubt(&self.dir)
+    }
+
+    /// Whether the log has lost durable data.
+    pub fn has_lost_entries(&self) -> bool {
+        self.wal.has_loss() || self.holes.iter().any(Option::is_some)
     }
 
     /// The directory's lock, for a caller that replaces its content.
