@@ -26,10 +26,17 @@ for n in 1 2 3; do practice_history $n "first second third"; done
 head -c -1 monday.backup > cut.backup
 rejected roomcast backup verify cut.backup
 practice_publish 2 discarded
+# More revocations than one page has.
+for user in $(seq 1001); do
+  printf 'next\nfail\nurl=127.0.0.1:4001/v1/revoke\nheader="authorization: Bearer %s"\n' "$(cat tokens)"
+  printf 'header="content-type: application/json"\ndata={"identity":"user-%s"}\n' "$user"
+done | tail -n +2 | curl --silent --parallel --parallel-max 8 --config - > /dev/null
+rejected roomcast revocations --api 127.0.0.1:4001
 original=$(practice_api 1 status | jq .cluster_id)
 
 ### interrupted-restore
-# A bad file and a killed command each leave a directory from which no empty cluster starts.
+jq -e 'map(.identity) | unique | length == 1001' revocations.json
+# A bad file is rejected. A killed command leaves a directory from which no empty cluster starts.
 rejected roomcast restore --config node1.toml --from cut.backup
 mkfifo slow
 roomcast restore --config node1.toml --from slow &

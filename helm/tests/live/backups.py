@@ -138,7 +138,7 @@ def in_place(cluster: Cluster) -> None:
         Path(folder, "helm").symlink_to(Path(cluster.chart).resolve())
 
         def run(block: str, name: str = backup) -> None:
-            prelude = f"""cd {shlex.quote(folder)}; backup={name}; token=none
+            prelude = f"""cd {shlex.quote(folder)}; backup={name}; printf '%064d\\n' 1 > tokens
                 helm() {{ command {shlex.quote(cluster.helm_program)} "$@"; }}
                 upgrade() {{ helm upgrade {RELEASE} ./helm -n rooms --reset-then-reuse-values; }}
             """

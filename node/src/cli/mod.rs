@@ -10,6 +10,7 @@
 //! - `add_node`, `remove_node`: change the membership.
 //! - `drain`, `pre_stop`, `transfer_leader`, `snapshot`: maintain a node.
 //! - `backup`, `restore`, `recover`: save data, and bootstrap a cluster from it.
+//! - `revocations`: save the revocations before a restore.
 //! - `namespace`, `split`: manage namespaces, and move them to a new cell.
 //! - `token`, `policy`: sign client tokens and inspect permissions.
 //! - `completions`: print a completion script for a shell.
@@ -48,6 +49,7 @@ mod pre_stop;
 mod recover;
 mod remove_node;
 mod restore;
+mod revocations;
 mod runtime;
 mod serve;
 mod settings;
@@ -100,6 +102,7 @@ enum Command {
     Backup(backup::Args),
     Restore(restore::Args),
     Recover(recover::Args),
+    Revocations(revocations::Args),
     Namespace(namespace::Args),
     Split(split::Args),
     Token(token::Args),
@@ -135,6 +138,7 @@ impl Command {
             }
             Self::Restore(args) => print(&restore::run(&args)?)?,
             Self::Recover(args) => print(&recover::run(&args)?)?,
+            Self::Revocations(args) => print(&block_on(revocations::run(&args))?)?,
             Self::Namespace(args) => print(&block_on(namespace::run(&args))?)?,
             Self::Split(args) => print(&block_on(split::run(&args))?)?,
             Self::Token(args) => print(&token::run(&args)?)?,
