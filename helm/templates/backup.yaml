@@ -42,6 +42,10 @@ spec:
 {{- if and (not .Values.api.tokenSecret) (or (eq .Values.mode "production") (.Values.settings).api_token_file) }}
 {{- fail "backup.enabled: needs api.tokenSecret, with a token that has the scope `operate`" }}
 {{- end }}
+{{- $isDaily := regexMatch `^(@(daily|midnight|hourly|every .*)|\S+ +\S+( +[*?]){3})$` $backup.schedule }}
+{{- if and (not $isDaily) (eq $backup.maxAge "26h") }}
+{{- fail "backup.maxAge: the default of 26h needs a backup on every day; set it to a little more than the longest interval of backup.schedule" }}
+{{- end }}
 {{- $keep := toString (int $backup.keep) }}
 ---
 apiVersion: batch/v1

@@ -22,7 +22,7 @@ from .storage import S3_VALUES, damaged_copies, s3_server, stored
 BASE = (*QUICK, "settings.retention=1h", "settings.retention_min=1h", "api.expose=true",
         "backup.enabled=true", "backup.keep=2")
 # Only the test starts these backups.
-VOLUME = (*BASE, "backup.volume.size=1Gi", "backup.schedule=0 0 29 2 *")
+VOLUME = (*BASE, "backup.volume.size=1Gi", "backup.schedule=0 0 29 2 *", "backup.maxAge=1d")
 RESTORES = f"-lapp.kubernetes.io/name={NAME}-restore"
 EVENTS = {f"room-{room}": [[room, number] for number in range(80)] for room in range(10)}
 
