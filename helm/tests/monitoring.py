@@ -116,6 +116,7 @@ def unknown(query: str, shown: str) -> set[str]:
 
 def promtool(*arguments: Any) -> list[str]:
     """What it complains about."""
-    done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=60,
+    # The rule tests take seconds of CPU time, and run at a low priority beside builds.
+    done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, timeout=900,
                           check=False)
     return [done.stdout + done.stderr] if done.returncode else []
