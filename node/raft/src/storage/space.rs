@@ -75,9 +75,13 @@ async fn check_space(wal: Wal, writes: DirectoryWrites) {
 #[allow(clippy::cast_precision_loss, reason = "gauges")]
 fn gauges(wal: &Wal) {
     let (free, reserve) = wal.free_and_reserve();
-    if free < u64::MAX {
-        roomcast_platform::metrics::disk_free_bytes().set(free as f64);
-    }
+    // The free space is unknown until the first check, and 0 would mean a full disk.
+    let is_known = free < u64::MAX;
+    roomcast_platform::metrics::disk_free_bytes().set(if is_known {
+        free as f64
+    } else {
+        f64::NAN
+    });
     roomcast_platform::metrics::disk_reserve_bytes().set(reserve as f64);
     roomcast_platform::metrics::log_space_low().set(match wal.space() {
         Space::Enough => 0.0,
