@@ -129,18 +129,32 @@ async fn a_warning_precedes_a_full_state_and_rejected_publishes_are_critical() {
         let body = json!({ "namespace": "/full", "rooms": rooms, "event": "e" }).to_string();
         http::post(api, "/v1/publish", &body).await.unwrap().status
     };
-    // A burst can be rejected early, so the state must fill slowly.
-    eventually(2 * LIMIT, POLL / 4, || async {
-        publish().await;
+    let is_accepted = || async { ensure(publish().await == 200, "the warning came too late") };
+    let state_bytes = async || {
+        let metrics = cluster.metrics(0).await;
+        http::metric(
+            &metrics,
+            "roomcast_resource_bytes",
+            &[r#"resource="state""#],
+        )
+    };
+    // The metric is sampled. Each step adds less than 2% and waits for a sample, so that the test
+    // cannot pass from the warning to a full state between two samples.
+    eventually(4 * LIMIT, Duration::ZERO, || async {
+        let before = state_bytes().await;
+        for _ in 0..3 {
+            eventually(LIMIT, POLL, is_accepted).await;
+        }
+        eventually(LIMIT, POLL / 4, || async {
+            ensure(state_bytes().await > before, "no new sample")
+        })
+        .await;
         let found = problems(api).await.to_string();
         assert!(!found.contains(r#""level":"error""#), "{found}");
         ensure(found.contains("StateFilling"), found)
     })
     .await;
-    eventually(LIMIT, POLL, || async {
-        ensure(publish().await == 200, "the warning came too late")
-    })
-    .await;
+    eventually(LIMIT, POLL, is_accepted).await;
     let text = until_alerts(api, &["PublishesFailing"], publish).await;
     assert!(text.contains(r#"in \"/full\" on node 1"#), "{text}");
 }
