@@ -24,6 +24,6 @@ class Listener(Client):
         return [gap for gap in self.gaps if gap.rooms]
 
     async def expect(self, *values: object) -> None:
-        """Waits for the last value, and compares all of them."""
-        await until(lambda: values[-1] in self.values)
+        """Waits for every occurrence of the last value, and compares all values."""
+        await until(lambda: self.values.count(values[-1]) >= values.count(values[-1]))
         assert self.values == list(values)
