@@ -76,6 +76,7 @@ fn every_command_parses_into_its_typed_arguments() {
         "backup --to -",
         "restore --from -",
         "recover --accept-missing-events --to a",
+        "revocations --api a:1",
         "namespace open --force /a b*",
         "split finish --to a:1 --to-token-file b",
         "token --secret-file a --sub b --claim c=d",

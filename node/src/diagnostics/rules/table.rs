@@ -13,8 +13,8 @@ const TWO_CLUSTERS_HELP: &str = "move the data directories of the younger cluste
     to another cluster on purpose, remove that member (`roomcast remove-node`) or seed";
 /// The advice for both rules about failing requests. They are no other rule's effect, because their
 /// details name the cause, and a warning that holds at the same time may be unrelated.
-const OUTAGE_HELP: &str = "`roomcast status` names each namespace with its cause; follow the advice \
-    of the warning about that cause";
+const OUTAGE_HELP: &str = "`roomcast status` names each namespace with its cause; follow the \
+    advice of the warning about that cause";
 /// The advice for both rules about a certificate.
 const CERTIFICATE_HELP: &str =
     "write a new certificate to the certificate file; the node reloads it automatically";
