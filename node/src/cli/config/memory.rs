@@ -13,7 +13,7 @@ use crate::config::{NodeConfig, Role};
 const GROWTH_DIVISOR: u64 = 8;
 /// This fraction of the capacity must stay unused. The groups reject growth a little early, because
 /// they know each other's size only with a delay.
-const MARGIN_DIVISOR: u64 = 20;
+const MARGIN_DIVISOR: u64 = 10;
 
 /// Returns the text to print, or the reason why the limit is too low.
 pub(super) async fn check(config: &NodeConfig, tls: Option<&MemberTls>) -> Result<String, String> {
@@ -72,8 +72,8 @@ fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<Strin
         ))
     } else if capacity >= running.capacity {
         Ok(format!(
-            "WARNING  {facts}, so the state is full or nearly full; raise memory-limit, or the container's \
-             limit, to {needed}"
+            "WARNING  {facts}, so the state is full or nearly full; raise memory-limit, or the \
+             container's limit, to {needed}"
         ))
     } else {
         Err(format!(
@@ -104,12 +104,12 @@ mod tests {
         // A limit of 256 MiB has 84 MiB for the state.
         for (role, mebibytes, state, passes) in [
             (Role::All, 256, running(60, 0, 40), true),
-            (Role::All, 256, running(60, 0, 1), false),
+            // Real clusters reject a lone namespace from about 65%.
             (Role::All, 256, running(54, 0, 1), false),
             (Role::All, 256, running(50, 0, 1), true),
-            (Role::All, 256, running(70, 0, 40), false),
-            (Role::Core, 256, running(70, 0, 40), true),
-            (Role::All, 256, running(0, 55, 40), true),
+            (Role::All, 256, running(64, 0, 40), false),
+            (Role::Core, 256, running(64, 0, 40), true),
+            (Role::All, 256, running(0, 48, 40), true),
             (Role::All, 256, running(0, 65, 40), false),
             (Role::All, 511, running(400, 0, 1), false),
             (Role::All, 512, running(400, 0, 1), true),
