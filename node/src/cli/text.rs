@@ -33,6 +33,32 @@ pub(super) fn duration(seconds: u64) -> String {
     }
 }
 
+#[derive(Clone, Copy)]
+pub(super) enum Align {
+    Left,
+    Right,
+}
+
+/// The lines of a table, beginning with its titles. Each column is as wide as its widest cell.
+pub(super) fn aligned<const N: usize>(
+    columns: [(&str, Align); N],
+    rows: &[[String; N]],
+) -> Vec<String> {
+    let mut lines = vec![String::new(); rows.len() + 1];
+    for (index, (title, align)) in columns.into_iter().enumerate() {
+        let cells = std::iter::once(title).chain(rows.iter().map(|row| row[index].as_str()));
+        let widths = cells.clone().map(|cell| cell.chars().count());
+        let width = widths.max().unwrap_or(0);
+        for (line, cell) in lines.iter_mut().zip(cells) {
+            match align {
+                Align::Left => push(line, format_args!("{cell:<width$}  ")),
+                Align::Right => push(line, format_args!("{cell:>width$}  ")),
+            }
+        }
+    }
+    Vec::from_iter(lines.iter().map(|line| line.trim_end().to_owned()))
+}
+
 pub(super) fn push(text: &mut String, more: std::fmt::Arguments<'_>) {
     text.write_fmt(more)
         .expect("writing to a String cannot fail");

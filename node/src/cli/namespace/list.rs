@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::cli::Failure;
 use crate::cli::api_client::{ApiClient, encode};
 use crate::cli::fences::{self, Fences, Rule, advise};
+use crate::cli::text::{Align, aligned};
 use crate::config::covers;
 
 /// The fields of the response that are printed.
@@ -102,20 +103,9 @@ fn table<const N: usize>(
     rows: impl Iterator<Item = [String; N]>,
     total: usize,
 ) -> String {
-    let rows: Vec<_> = std::iter::once(header.map(str::to_owned))
-        .chain(rows)
-        .collect();
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let widths = rows.iter().map(|row| row[column].chars().count());
-        widths.max().unwrap_or(0)
-    });
-    let mut lines = Vec::new();
-    for row in &rows {
-        let cells = row.iter().zip(widths);
-        let cells = Vec::from_iter(cells.map(|(cell, width)| format!("{cell:width$}")));
-        lines.push(cells.join("  ").trim_end().to_owned());
-    }
-    let shown = rows.len() - 1;
+    let rows = Vec::from_iter(rows);
+    let mut lines = aligned(header.map(|title| (title, Align::Left)), &rows);
+    let shown = rows.len();
     if shown < total {
         lines.push(format!(
             "showing {shown} of {total}; give a pattern, or raise --limit"

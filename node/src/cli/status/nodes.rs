@@ -1,17 +1,11 @@
-//! The tables of members and of gateways. Each column is as wide as its widest cell.
+//! The tables of members and of gateways.
 
 use roomcast_types::ids::NodeId;
 
 use super::usage::{UNKNOWN, Usage, Usages};
 use crate::api::http::{GatewayReport, NodeReport};
-use crate::cli::text::push;
+use crate::cli::text::{Align, aligned, push};
 use crate::diagnostics::NodeHost;
-
-#[derive(Clone, Copy)]
-enum Align {
-    Left,
-    Right,
-}
 
 pub(super) fn members(text: &mut String, node: &NodeReport, hosts: &[NodeHost], usages: &Usages) {
     let columns = [
@@ -95,29 +89,20 @@ fn host(hosts: &[NodeHost], id: NodeId, address: &str) -> String {
     known.map_or_else(String::new, |it| it.host.clone())
 }
 
-/// Omits a column whose cells are all empty, and a table without rows.
-fn table<const N: usize>(text: &mut String, columns: [(&str, Align); N], rows: &[[String; N]]) {
+/// Omits a table without rows, and the title of a column whose cells are all empty.
+fn table<const N: usize>(text: &mut String, mut columns: [(&str, Align); N], rows: &[[String; N]]) {
     if rows.is_empty() {
         return;
     }
-    let mut lines = vec![String::new(); rows.len() + 1];
-    for (index, (title, align)) in columns.into_iter().enumerate() {
-        let cells = rows.iter().map(|row| row[index].as_str());
-        let widest = cells.clone().map(|cell| cell.chars().count()).max();
-        let Some(widest) = widest.filter(|widest| *widest > 0) else {
-            continue;
-        };
-        let width = widest.max(title.len());
-        for (line, cell) in lines.iter_mut().zip(std::iter::once(title).chain(cells)) {
-            match align {
-                Align::Left => push(line, format_args!("{cell:<width$}  ")),
-                Align::Right => push(line, format_args!("{cell:>width$}  ")),
-            }
+    for (index, (title, _)) in columns.iter_mut().enumerate() {
+        if rows.iter().all(|row| row[index].is_empty()) {
+            *title = "";
         }
     }
-    for line in lines {
-        push(text, format_args!("\n{}", line.trim_end()));
-    }
+    push(
+        text,
+        format_args!("\n{}", aligned(columns, rows).join("\n")),
+    );
 }
 
 #[cfg(test)]
