@@ -25,7 +25,8 @@ fn user_of(identity: Option<&str>, address: IpAddr, connection: impl Hash) -> Us
 /// by a private one, because a stranger can open any number of connections.
 fn affected(identity: Option<&str>, address: IpAddr) -> Affects {
     Affects::User(match identity {
-        Some(identity) => User::new(("identity", identity)),
+        // The other reports of failures use the same key, or one user would count as two.
+        Some(identity) => User::new(identity),
         None => User::new(("address", network_of(address))),
     })
 }
