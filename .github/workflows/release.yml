@@ -141,7 +141,6 @@ jobs:
           # Trusted publishing needs npm 11.5.1, which older Node.js releases lack.
           node-version: 24
           check-latest: true
-          registry-url: https://registry.npmjs.org
       - uses: actions/download-artifact@v8
         with:
           name: dist-common
