@@ -1,7 +1,6 @@
 //! Runs a command on an asynchronous runtime whose size suits the memory limit.
 
-use std::num::NonZeroUsize;
-use std::{env, io, thread};
+use std::{env, io};
 
 use roomcast_platform::memory::allocator;
 use roomcast_platform::process;
@@ -44,7 +43,7 @@ pub(super) fn run_service<T, E: Into<Failure>>(
 /// Returns the requested number of workers, or one per core, as far as the memory allows.
 fn workers(requested: Option<&str>, memory_limit: u64) -> io::Result<usize> {
     let wanted = match requested {
-        None => thread::available_parallelism().unwrap_or(NonZeroUsize::MIN),
+        None => process::cores(),
         Some(text) => text.parse().map_err(|_| {
             io::Error::other(format!("{WORKERS_VARIABLE} must be a number above 0"))
         })?,

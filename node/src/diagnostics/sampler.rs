@@ -49,6 +49,8 @@ pub(crate) async fn run(
 
 fn process() {
     metrics::memory_bytes().set(process::memory_bytes() as f64);
+    let workers = tokio::runtime::Handle::current().metrics().num_workers();
+    metrics::worker_threads().set(workers as f64);
     metrics::cpu_milliseconds().absolute(process::cpu_ms());
 }
 

@@ -274,6 +274,8 @@ metrics_table! {
         "Size of each part of the memory limit, in bytes";
     Counter overloads(resource) "roomcast_overloads_total"
         "Requests that waited or were rejected because a resource was scarce, by resource";
+    Gauge worker_threads() "roomcast_worker_threads"
+        "Worker threads of this process: one per core of its CPU quota, rounded up";
     Counter cpu_milliseconds() "roomcast_cpu_milliseconds_total"
         "CPU time used by this process, in milliseconds";
     Counter log_lines_dropped() "roomcast_server_log_lines_dropped_total"
@@ -331,6 +333,9 @@ metrics_table! {
         "Seconds to write and sync one batch of the Raft log, regardless of its size";
     Histogram fanout_seconds() "roomcast_fanout_seconds"
         "Seconds from applying an entry to queueing its events for all recipients on this node";
+    Counter stage_busy(group, stage) "roomcast_stage_busy_microseconds_total"
+        "Time for which a group's stage apply or fanout has worked. Each uses one core at a time, \
+         so a rate near 1,000,000 means that more cores would not help";
     Counter log_bytes_written() "roomcast_log_written_bytes_total"
         "Bytes written to the Raft log";
     Gauge log_disk_bytes() "roomcast_log_disk_bytes"

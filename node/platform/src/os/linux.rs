@@ -2,6 +2,7 @@
 
 use std::fs::{File, read_to_string};
 use std::io;
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -52,6 +53,32 @@ fn memory_limit_in(root: &Path) -> Option<u64> {
     let limits = files.filter_map(|file| read_to_string(file).ok()?.trim().parse().ok());
     let machine = named_bytes(root.join("proc/meminfo"), "MemTotal:");
     limits.chain(machine).min()
+}
+
+pub(super) fn quota_cores() -> Option<usize> {
+    quota_cores_in(Path::new("/"))
+}
+
+/// The result does not exceed the cores on which this process may run.
+fn quota_cores_in(root: &Path) -> Option<usize> {
+    let quotas = cgroup::folders(root, "cpu")
+        .into_iter()
+        .filter_map(|folder| {
+            // Version 2 has both numbers in one file. Without a quota, the first is `max` or -1.
+            let files = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"];
+            let texts = files.map(|name| read_to_string(folder.join(name)).unwrap_or_default());
+            let mut words = texts.iter().flat_map(|text| text.split_whitespace());
+            let mut number = || words.next()?.parse::<NonZeroUsize>().ok();
+            Some(number()?.get().div_ceil(number()?.get()))
+        });
+    let status = read_to_string(root.join("proc/self/status")).ok()?;
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("Cpus_allowed:"))?;
+    let allowed: u32 = (mask.chars().filter_map(|digit| digit.to_digit(16)))
+        .map(u32::count_ones)
+        .sum();
+    Some(quotas.min()?.min(allowed as usize))
 }
 
 pub(super) fn socket_bytes() -> Option<u64> {
@@ -107,6 +134,33 @@ mod tests {
 
     fn limit(own: &str, files: &[(&str, &str)]) -> u64 {
         memory_limit_in(machine(own, files).path()).unwrap()
+    }
+
+    #[test]
+    fn the_lowest_cpu_quota_is_rounded_up_to_at_most_the_allowed_cores() {
+        let files = [
+            ("a/cpu.max", "190000 100000"),
+            ("a/b/cpu.max", "max 100000"),
+            ("a/small/cpu.max", "5000 100000"),
+            ("large/cpu.max", "3200000 100000"),
+            ("cpu/old/cpu.cfs_quota_us", "250000"),
+            ("cpu/old/cpu.cfs_period_us", "100000"),
+            ("cpu/free/cpu.cfs_quota_us", "-1"),
+            ("cpu/free/cpu.cfs_period_us", "100000"),
+        ];
+        for (own, cores) in [
+            ("0::/a/b", Some(2)),
+            ("0::/a/small", Some(1)),
+            ("0::/large", Some(9)),
+            ("0::/", None),
+            ("3:cpu:/old", Some(3)),
+            ("3:cpu:/free", None),
+        ] {
+            let root = machine(own, &files);
+            let status = "Cpus_allowed:\t1,000000ff\nCpus_allowed_list:\t0-7,32\n";
+            std::fs::write(root.path().join("proc/self/status"), status).unwrap();
+            assert_eq!(quota_cores_in(root.path()), cores, "{own}");
+        }
     }
 
     #[test]

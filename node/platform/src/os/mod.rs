@@ -61,6 +61,11 @@ pub(crate) fn memory_limit() -> Option<u64> {
     dispatch!(memory_limit())
 }
 
+/// Returns the CPU quota of this process's cgroups in whole cores, rounded up, if there is one.
+pub(crate) fn quota_cores() -> Option<usize> {
+    dispatch!(quota_cores())
+}
+
 /// Returns the kernel's socket buffers that count against the limit of this process's cgroup.
 pub(crate) fn socket_bytes() -> Option<u64> {
     dispatch!(socket_bytes())

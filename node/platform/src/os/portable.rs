@@ -37,6 +37,11 @@ pub(super) fn memory_limit() -> Option<u64> {
     None
 }
 
+/// POSIX has no CPU quotas.
+pub(super) fn quota_cores() -> Option<usize> {
+    None
+}
+
 /// POSIX has no containers whose limit includes these buffers.
 pub(super) fn socket_bytes() -> Option<u64> {
     None

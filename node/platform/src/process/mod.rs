@@ -11,7 +11,7 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use roomcast_types::limits;
 use tokio::signal::unix::SignalKind;
 pub use usage::{
-    cpu_ms, current_memory_bytes, memory_bytes, memory_max_bytes, socket_buffer_bytes,
+    cores, cpu_ms, current_memory_bytes, memory_bytes, memory_max_bytes, socket_buffer_bytes,
 };
 
 use crate::edge::{Signal, signal};

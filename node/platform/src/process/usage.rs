@@ -1,5 +1,7 @@
 //! The memory and CPU usage of this process, and its memory limit.
 
+use std::num::NonZeroUsize;
+
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
 
@@ -31,6 +33,14 @@ pub fn socket_buffer_bytes() -> u64 {
         return 0;
     }
     os::socket_bytes().unwrap_or(0)
+}
+
+/// Returns the number of cores that this process can use. The standard library rounds a CPU quota
+/// down, which would leave nearly half of a quota of 1.9 unused.
+pub fn cores() -> NonZeroUsize {
+    let rounded_up = os::quota_cores().and_then(NonZeroUsize::new);
+    let cores = rounded_up.or_else(|| std::thread::available_parallelism().ok());
+    cores.unwrap_or(NonZeroUsize::MIN)
 }
 
 /// Returns the user and system CPU time of this process, in milliseconds.
