@@ -8,7 +8,8 @@
 //!
 //! Batch writers start when the [`WriteScope`] is dropped, so each connection receives all frames
 //! of that scope in one write. If one writer suffices, the scope's own task does its work, because
-//! starting a task would wake another thread.
+//! starting a task would wake another thread. In a very large room, writers start while the scope
+//! is still open, so that the first recipients do not wait for the scan to reach the last.
 //!
 //! The batch writer and the connection's task never write at the same time. A batch writer holds
 //! the outbox's lock while it writes, and it writes only as much as the connection accepts
@@ -23,6 +24,10 @@ use super::session::SessionHandle;
 /// Maximum sessions per batch writer. Each writer is a task, so the writes for a large room spread
 /// over all threads and other tasks can run in between.
 pub(crate) const SESSIONS_PER_WRITER_MAX: usize = 16;
+
+/// Writers start early when this many sessions wait. A scan needs a few hundred microseconds for
+/// them. Smaller rooms still get all events of a scope in one write.
+pub(crate) const SESSIONS_PENDING_MAX: usize = 2048;
 
 thread_local! {
     /// Sessions that wait for a batch writer. `None` outside a [`WriteScope`].
@@ -46,28 +51,46 @@ impl WriteScope {
 
 impl Drop for WriteScope {
     fn drop(&mut self) {
-        let sessions = PENDING.take().unwrap_or_default();
-        if sessions.len() <= SESSIONS_PER_WRITER_MAX {
-            return sessions.iter().for_each(write);
-        }
-        let mut sessions = sessions.into_iter();
-        while sessions.len() > 0 {
-            let chunk: Vec<_> = sessions.by_ref().take(SESSIONS_PER_WRITER_MAX).collect();
-            tokio::spawn(async move { chunk.iter().for_each(write) });
-        }
+        write_all(PENDING.take().unwrap_or_default());
     }
 }
 
 /// Schedules a write to an idle connection. Outside a [`WriteScope`], wakes the session task.
 pub(super) fn schedule(session: &SessionHandle) {
     PENDING.with_borrow_mut(|pending| match pending {
-        Some(sessions) => sessions.push(session.clone()),
+        Some(sessions) => {
+            sessions.push(session.clone());
+            if sessions.len() == SESSIONS_PENDING_MAX {
+                spawn_writers(sessions.drain(..));
+            }
+        }
         None => session.outbox().wake_task(),
     });
 }
 
+/// Writes to the sessions in the calling task, or in new tasks if there are many.
+pub(super) fn write_all(sessions: Vec<SessionHandle>) {
+    match sessions.len() {
+        ..=SESSIONS_PER_WRITER_MAX => sessions.iter().for_each(write),
+        _ => spawn_writers(sessions.into_iter()),
+    }
+}
+
+fn spawn_writers(mut sessions: impl ExactSizeIterator<Item = SessionHandle>) {
+    while sessions.len() > 0 {
+        let chunk: Vec<_> = sessions.by_ref().take(SESSIONS_PER_WRITER_MAX).collect();
+        tokio::spawn(async move { chunk.iter().for_each(write) });
+    }
+}
+
 fn write(session: &SessionHandle) {
-    if let Some(written) = session.outbox().write_lent() {
+    let outbox = session.outbox();
+    if let Some(pacer) = &outbox.pacer
+        && let period = pacer.period()
+        && outbox.must_wait(period)
+    {
+        pacer.defer(session, period);
+    } else if let Some(written) = outbox.write_lent() {
         session.counters().written(written.frames, written.bytes);
     }
 }

@@ -14,6 +14,7 @@ use http::header::{
 };
 use roomcast_proto::engineio::Transport;
 use roomcast_proto::socketio::Limits;
+use roomcast_types::limits;
 
 use crate::handshake::Handshake;
 
@@ -129,6 +130,14 @@ impl ClientKind {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
             // The JavaScript and Python libraries use the same parser in client and server.
             _ => Limits::SERVER.attachments_max,
+        }
+    }
+
+    /// Maximum number of packets that the client is known to accept in one polling response.
+    pub(crate) const fn payload_packets_max(self) -> usize {
+        match self {
+            Self::ScriptPolling | Self::ScriptPollingDigits => limits::PAYLOAD_PACKETS_LARGE_MAX,
+            _ => limits::PAYLOAD_PACKETS_MAX,
         }
     }
 

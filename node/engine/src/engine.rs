@@ -27,6 +27,7 @@ use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
 use super::wire::{Framing, Negotiated, PayloadForm, WebSocketConnection, WireOptions};
+use super::write_pacer::WritePacer;
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
 pub struct Engine {
@@ -36,6 +37,7 @@ pub struct Engine {
     entropy: Entropy,
     config: EngineConfig,
     wire: WireOptions,
+    pacer: Option<Arc<WritePacer>>,
     memory: Arc<Memory>,
     registry: Arc<Registry>,
     counters: Arc<Counters>,
@@ -59,6 +61,7 @@ impl Engine {
             entropy,
             config,
             wire: WireOptions::default(),
+            pacer: None,
             memory: Memory::unlimited(),
             registry: Arc::new(Registry::new()),
             counters: Arc::new(Counters::default()),
@@ -85,7 +88,12 @@ impl Engine {
     #[doc(hidden)]
     #[must_use]
     pub fn with_wire(self, wire: WireOptions) -> Self {
-        Self { wire, ..self }
+        let pacer = WritePacer::new(wire.write_interval);
+        Self {
+            wire,
+            pacer,
+            ..self
+        }
     }
 
     /// The optional wire formats that handshakes may select.
@@ -249,7 +257,7 @@ impl Engine {
     }
 
     pub(crate) fn new_outbox(&self) -> Outbox {
-        Outbox::new(self.config.outbox, Arc::clone(&self.memory))
+        Outbox::new(self.config.outbox, Arc::clone(&self.memory)).paced_by(self.pacer.clone())
     }
 
     pub(crate) fn config(&self) -> &EngineConfig {

@@ -19,6 +19,7 @@
 //! - `error`: the errors of transports and of polling requests.
 //! - `heartbeat`: ping and connect deadlines.
 //! - `transport`: the traits that both transports implement.
+//! - `write_pacer`: spaces out the writes to busy connections.
 //! - `wire`: the optional wire formats, Engine.IO 3 and WebSocket compression.
 //! - `deflate`: the WebSocket compression extension.
 //! - `websocket`: the WebSocket transport.
@@ -65,6 +66,7 @@ mod transport;
 mod websocket;
 #[doc(hidden)]
 pub mod wire;
+mod write_pacer;
 
 mod forward;
 mod polling;

@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 
 use super::account::{Account, SMALL_BACKLOG_BYTES};
 use super::frames::Frames;
+use super::write_pacer::{Period, WritePacer};
 
 /// Frames taken from a session's outbox, to be written front first.
 pub type Batch = VecDeque<Arc<Frames>>;
@@ -84,6 +85,15 @@ pub(crate) enum Output {
     Connection,
 }
 
+/// Whether a message may wait for the node's write interval.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    /// It is written as soon as possible, with all messages before it.
+    Immediate,
+    /// It is a broadcast event, for which no request of the client waits.
+    Paced,
+}
+
 /// Why a push was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
@@ -111,6 +121,8 @@ pub struct Outbox {
     space: Notify,
     limits: OutboxLimits,
     pub(crate) account: Account,
+    /// Set if the node has a write interval.
+    pub(crate) pacer: Option<Arc<WritePacer>>,
 }
 
 #[derive(Debug)]
@@ -133,6 +145,10 @@ struct State {
     pong: Option<Arc<Frames>>,
     /// The connection, lent to batch writers while the session task has nothing to write.
     lent: Option<Arc<dyn SharedWriter>>,
+    /// Whether all messages in `queue` may wait for the write interval.
+    is_paced: bool,
+    /// The last period of the write interval in which such messages were written.
+    paced_period: Option<Period>,
     /// Work that a batch writer left for the session task.
     leftover: Leftover,
     /// Whether a caller started waiting for space since the last notification.
@@ -162,6 +178,8 @@ impl Outbox {
             ping: None,
             pong: None,
             lent: None,
+            is_paced: false,
+            paced_period: None,
             leftover: Leftover::Nothing,
             waiting: false,
             output: Output::Connection,
@@ -177,13 +195,23 @@ impl Outbox {
             space: Notify::new(),
             limits,
             account: Account::new(memory),
+            pacer: None,
         }
     }
 
+    /// Makes the writes of events follow a node's write interval.
+    pub(crate) fn paced_by(self, pacer: Option<Arc<WritePacer>>) -> Self {
+        Self { pacer, ..self }
+    }
+
     /// Queues a message unless the outbox is full or closed. Returns true if it is the first
-    /// message for a lent connection: the caller must then schedule a batch writer or wake the
-    /// task.
-    pub(crate) fn try_push(&self, frames: &Arc<Frames>) -> Result<bool, PushError> {
+    /// message for a lent connection, or the first one that must not wait. The caller must then
+    /// schedule a batch writer or wake the task.
+    pub(crate) fn try_push(
+        &self,
+        frames: &Arc<Frames>,
+        urgency: Urgency,
+    ) -> Result<bool, PushError> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(PushError::Closed);
@@ -194,11 +222,14 @@ impl Outbox {
         {
             return Err(PushError::Full);
         }
+        let was_paced = state.is_paced;
         let is_first = state.push(frames);
+        state.is_paced =
+            urgency == Urgency::Paced && self.pacer.is_some() && (is_first || was_paced);
         if state.lent.is_some() {
             let is_backlog = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
             if !is_backlog && state.is_low(self.limits) {
-                return Ok(is_first);
+                return Ok(is_first || was_paced && !state.is_paced);
             }
             state.lent = None;
         } else if !is_first {
@@ -264,6 +295,14 @@ impl Outbox {
         let checks = state.stalled_checks.saturating_add(1);
         state.stalled_checks = if is_stalled { checks } else { checks.min(0) };
         state.stalled_checks
+    }
+
+    /// Whether the queue must wait for the end of `period`. Otherwise the caller writes it now.
+    pub(crate) fn must_wait(&self, period: Period) -> bool {
+        let mut state = self.state.lock();
+        state.is_paced
+            && !state.queue.is_empty()
+            && state.paced_period.replace(period) == Some(period)
     }
 
     /// Writes the queue to the lent connection, unless the session task has taken it back.
@@ -481,6 +520,7 @@ impl State {
     /// Queues a message. Returns true if the queue was empty, so that a writer must be woken.
     fn push(&mut self, frames: &Arc<Frames>) -> bool {
         self.queue.push_back(Arc::clone(frames));
+        self.is_paced = false;
         self.bytes += frames.len();
         self.frames += 1;
         self.pushed += 1;

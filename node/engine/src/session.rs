@@ -23,7 +23,7 @@ use super::close::CloseReason;
 use super::counters::Counters;
 use super::frames::Frames;
 use super::handover::Departure;
-use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError};
+use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError, Urgency};
 use super::polling::PollingLink;
 use super::round_trip::Pings;
 use super::sid::Sid;
@@ -115,7 +115,17 @@ impl SessionHandle {
     /// [`PushError::Full`] at the limit: the caller closes the session or drops the frames.
     /// [`PushError::Closed`] when the session is closing or closed.
     pub fn try_push(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
-        let pushed = self.0.outbox.try_push(frames);
+        self.push(frames, Urgency::Immediate)
+    }
+
+    /// Like [`Self::try_push`] for a broadcast event, which may wait for the write interval.
+    #[doc(hidden)]
+    pub fn try_push_event(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
+        self.push(frames, Urgency::Paced)
+    }
+
+    fn push(&self, frames: &Arc<Frames>, urgency: Urgency) -> Result<(), PushError> {
+        let pushed = self.0.outbox.try_push(frames, urgency);
         match pushed {
             Ok(true) => batch_writer::schedule(self),
             Err(PushError::Full) => self.0.counters.outbox_full(),

@@ -3,6 +3,8 @@
 //! Only the transports and the heartbeat depend on them. An outbox holds the same frames for every
 //! client.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use roomcast_proto::engineio::{Packet, v3};
 
@@ -10,13 +12,15 @@ pub use super::deflate::Deflate;
 use super::handshake::Handshake;
 use super::sid::Sid;
 
-/// The optional wire formats that a node accepts in handshakes.
+/// The optional wire formats that a node accepts in handshakes, and the pace of its writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct WireOptions {
     /// Whether Engine.IO 3 clients may open sessions.
     pub allow_eio3: bool,
     /// The size from which WebSocket messages are compressed. `None` disables the extension.
     pub compression_bytes_min: Option<u32>,
+    /// The time between two writes of events to a busy WebSocket. Zero writes each event at once.
+    pub write_interval: Duration,
 }
 
 /// A connection that has been upgraded to WebSocket.

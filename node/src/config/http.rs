@@ -27,6 +27,8 @@ pub const CLIENT_BUNDLE_FILES: [&str; 8] = [
 const COMPRESSION_BYTES_MIN_MAX: u64 = 1 << 30;
 /// With a shorter timeout, polling clients would open a connection for each request.
 const IDLE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// A longer interval would delay events visibly, and save few further writes.
+const WRITE_INTERVAL_MAX: Duration = Duration::from_millis(250);
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// HTTP settings of the client port.
@@ -93,6 +95,7 @@ pub(super) fn wire_options(reader: &mut Reader, parser: Parser) -> WireOptions {
     WireOptions {
         allow_eio3,
         compression_bytes_min: bytes_min.map(|bytes| bytes as u32),
+        write_interval: reader.duration("write-interval", Duration::ZERO..=WRITE_INTERVAL_MAX),
     }
 }
 

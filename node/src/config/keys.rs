@@ -272,6 +272,9 @@ keys_table! {
     Engine "websocket-compression" "BYTES|off" = "off"
         "Minimum size at which WebSocket messages are compressed (permessage-deflate), for example \
          1KiB; off disables compression in both directions";
+    Engine "write-interval" "TIME" = "0ms"
+        "How long events for a busy WebSocket may wait so that they share one write, for example \
+         20ms. A quiet WebSocket and acknowledgements never wait; 0ms disables the wait";
     Engine "allow-eio3" "on|off" = "off"
         "Whether Socket.IO 2 clients (Engine.IO 3) may connect, like Socket.IO's allowEIO3. These \
          clients may send their token in the URL";

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::Urgency::Immediate;
 use super::*;
 
 fn frame(len: usize) -> Arc<Frames> {
@@ -23,13 +24,17 @@ fn bytes_and_frames_count_towards_the_limits_until_they_are_written() {
     let outbox = outbox(100, 4);
     assert!(outbox.is_writable());
     for _ in 0..4 {
-        outbox.try_push(&frame(8)).unwrap();
+        outbox.try_push(&frame(8), Immediate).unwrap();
     }
-    assert_eq!(outbox.try_push(&frame(8)), Err(PushError::Full), "frames");
+    assert_eq!(
+        outbox.try_push(&frame(8), Immediate),
+        Err(PushError::Full),
+        "frames"
+    );
     let mut batch = Batch::new();
     assert!(outbox.try_take(&mut batch, 0));
     assert_eq!(
-        outbox.try_push(&frame(8)),
+        outbox.try_push(&frame(8), Immediate),
         Err(PushError::Full),
         "taken is not written"
     );
@@ -38,8 +43,12 @@ fn bytes_and_frames_count_towards_the_limits_until_they_are_written() {
         bytes: 40,
     });
     assert!(outbox.is_writable());
-    outbox.try_push(&frame(80)).unwrap();
-    assert_eq!(outbox.try_push(&frame(20)), Err(PushError::Full), "bytes");
+    outbox.try_push(&frame(80), Immediate).unwrap();
+    assert_eq!(
+        outbox.try_push(&frame(20), Immediate),
+        Err(PushError::Full),
+        "bytes"
+    );
     assert_eq!(outbox.depth(), (1, 82));
     assert_eq!(outbox.pushed(), 5);
 }
@@ -48,7 +57,7 @@ fn bytes_and_frames_count_towards_the_limits_until_they_are_written() {
 fn a_connection_takes_volatile_events_until_it_is_blocked() {
     let outbox = outbox(1_000_000, 1000);
     let mut batch = Batch::new();
-    outbox.try_push(&frame(8)).unwrap();
+    outbox.try_push(&frame(8), Immediate).unwrap();
     assert!(outbox.is_writable(), "its task is about to write");
     outbox.try_take(&mut batch, 0);
     assert!(outbox.is_writable(), "written, and not accounted for yet");
@@ -56,7 +65,7 @@ fn a_connection_takes_volatile_events_until_it_is_blocked() {
     assert!(!outbox.is_writable());
     outbox.set_blocked(false);
     while outbox.is_writable() {
-        outbox.try_push(&frame(8)).unwrap();
+        outbox.try_push(&frame(8), Immediate).unwrap();
     }
     assert_eq!(outbox.depth().0, 1 + limits::VOLATILE_BEHIND_MAX);
     // A GET takes one payload, and later frames wait for the next GET.
@@ -68,16 +77,19 @@ fn a_connection_takes_volatile_events_until_it_is_blocked() {
 #[test]
 fn an_oversized_frame_is_accepted_only_by_an_empty_outbox() {
     let outbox = outbox(100, 4);
-    outbox.try_push(&frame(500)).unwrap();
-    assert_eq!(outbox.try_push(&frame(500)), Err(PushError::Full));
-    assert_eq!(outbox.try_push(&frame(1)), Err(PushError::Full));
+    outbox.try_push(&frame(500), Immediate).unwrap();
+    assert_eq!(
+        outbox.try_push(&frame(500), Immediate),
+        Err(PushError::Full)
+    );
+    assert_eq!(outbox.try_push(&frame(1), Immediate), Err(PushError::Full));
 }
 
 #[test]
 fn control_frames_overtake_but_never_split_a_frame() {
     let outbox = outbox(1000, 10);
-    outbox.try_push(&frame(1)).unwrap();
-    outbox.try_push(&frame(2)).unwrap();
+    outbox.try_push(&frame(1), Immediate).unwrap();
+    outbox.try_push(&frame(2), Immediate).unwrap();
     let mut batch = Batch::new();
     assert!(outbox.try_take(&mut batch, 0));
     outbox.push_pong(Frames::websocket_pong(b"old"));
@@ -97,11 +109,11 @@ fn control_frames_overtake_but_never_split_a_frame() {
 #[tokio::test]
 async fn a_waiting_sender_wakes_below_the_low_water_mark_or_on_close() {
     let outbox = Arc::new(outbox(100, 100));
-    outbox.try_push(&frame(60)).unwrap();
+    outbox.try_push(&frame(60), Immediate).unwrap();
     let other = Arc::clone(&outbox);
     let waiter = tokio::spawn(async move {
         let first = other.space(0).await;
-        other.try_push(&frame(60)).unwrap();
+        other.try_push(&frame(60), Immediate).unwrap();
         (first, other.space(0).await)
     });
     tokio::task::yield_now().await;
@@ -116,13 +128,16 @@ async fn a_waiting_sender_wakes_below_the_low_water_mark_or_on_close() {
     assert_eq!(outbox.pushed(), 2);
     outbox.close();
     assert_eq!(waiter.await.unwrap(), (Ok(()), Err(Closed)));
-    assert_eq!(outbox.try_push(&frame(1)), Err(PushError::Closed));
+    assert_eq!(
+        outbox.try_push(&frame(1), Immediate),
+        Err(PushError::Closed)
+    );
 }
 
 #[tokio::test]
 async fn a_waiting_sender_wakes_only_when_its_message_fits() {
     let outbox = Arc::new(outbox(100, 100));
-    outbox.try_push(&frame(38)).unwrap();
+    outbox.try_push(&frame(38), Immediate).unwrap();
     assert_eq!(outbox.space(60).await, Ok(()), "40 and 60 of 100 bytes");
     let other = Arc::clone(&outbox);
     let waiter = tokio::spawn(async move { other.space(61).await });

@@ -64,7 +64,9 @@ impl PollingSink {
 
     /// Returns an upper bound for the size of the next payload.
     fn payload_bytes(&self, batch: &Batch) -> usize {
-        let frames = batch.iter().take(limits::PAYLOAD_PACKETS_MAX);
+        let frames = batch
+            .iter()
+            .take(self.session.client().payload_packets_max());
         let bytes: usize = frames.map(|frames| payload_len(frames)).sum();
         let first = batch.front().map_or(0, |frames| payload_len(frames));
         bytes.min(self.payload_bytes_max).max(first)
@@ -86,11 +88,11 @@ impl PollingSink {
     fn payload(&self, batch: &mut Batch, capacity: usize) -> (Bytes, Written) {
         let mut bytes = BytesMut::with_capacity(capacity);
         let mut written = Written::default();
-        let mut packets = 0;
+        let (mut packets, packets_max) = (0, self.session.client().payload_packets_max());
         while let Some(front) = batch.front() {
             packets += front.first_packets().count();
             let fits = bytes.len() + payload_len(front) <= self.payload_bytes_max
-                && packets <= limits::PAYLOAD_PACKETS_MAX;
+                && packets <= packets_max;
             if !bytes.is_empty() && !fits {
                 break;
             }

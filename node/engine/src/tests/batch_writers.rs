@@ -10,14 +10,14 @@ use tokio::io::{AsyncReadExt, BufWriter};
 use tokio::time::sleep;
 
 use super::{PIPE_BYTES, Rig, masked, message_frame, opened, rig, rig_with, small};
-use crate::batch_writer::SESSIONS_PER_WRITER_MAX;
-use crate::outbox::{Batch, Outbox};
+use crate::batch_writer::{SESSIONS_PENDING_MAX, SESSIONS_PER_WRITER_MAX};
+use crate::outbox::{Batch, Outbox, Urgency};
 use crate::transport::FrameSink;
 use crate::websocket::WebSocketSink;
 use crate::{CloseReason, EngineConfig, SessionHandle, WriteScope};
 
 /// Runs all tasks until they are idle.
-async fn settle() {
+pub(super) async fn settle() {
     sleep(Duration::from_millis(1)).await;
 }
 
@@ -35,7 +35,7 @@ async fn idle_rig() -> Rig {
     rig
 }
 
-async fn expect(rig: &mut Rig, text: &str) {
+pub(super) async fn expect(rig: &mut Rig, text: &str) {
     assert_eq!(rig.frame().await, (0x81, format!("4{text}").into_bytes()));
 }
 
@@ -89,6 +89,26 @@ async fn a_small_fan_out_writes_at_once_and_a_large_one_starts_tasks() {
         for rig in &mut rigs {
             expect(rig, "a").await;
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writers_start_before_the_scope_of_a_very_large_room_ends() {
+    let mut rigs = Vec::new();
+    for _ in 0..=SESSIONS_PENDING_MAX {
+        rigs.push(rig().await);
+    }
+    settle().await;
+    let write_scope = WriteScope::begin();
+    for rig in &rigs {
+        rig.session.try_push(&message_frame("a")).unwrap();
+    }
+    settle().await;
+    let unwritten = rigs.iter().filter(|rig| rig.session.outbox_depth().0 > 0);
+    assert_eq!(unwritten.count(), 1);
+    drop(write_scope);
+    for rig in &mut rigs {
+        expect(rig, "a").await;
     }
 }
 
@@ -175,7 +195,7 @@ async fn bytes_that_stay_in_a_connections_buffer_are_left_to_the_task() {
     let frames = message_frame("buffered");
     let mut waits = Box::pin(outbox.take(&mut batch, sink.shared_writer()));
     assert!(futures_util::poll!(&mut waits).is_pending());
-    assert_eq!(outbox.try_push(&frames), Ok(true));
+    assert_eq!(outbox.try_push(&frames, Urgency::Immediate), Ok(true));
     assert_eq!(outbox.write_lent().unwrap().frames, 1);
     assert!(futures_util::poll!(waits).is_ready() && batch.is_empty());
     let mut read = vec![0; frames.len()];

@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use super::*;
 use crate::PushError;
 use crate::account::{Account, UploadPart};
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, Urgency};
 
 fn frame(bytes: usize) -> Arc<Frames> {
     message_frame(&"x".repeat(bytes))
@@ -25,12 +25,16 @@ fn slow_readers_leave_memory_for_a_broadcast_that_counts_once() {
     let (slow, pool) = (Vec::from_iter((0..100).map(outbox)), &memory.deliveries);
     for outbox in &slow {
         outbox.set_blocked(true);
-        assert!((0..200).any(|_| outbox.try_push(&frame(10_000)).is_err()));
+        assert!((0..200).any(|_| outbox.try_push(&frame(10_000), Urgency::Immediate).is_err()));
     }
     let (before, broadcast) = (pool.used(), frame(1_000_000));
     assert!(pool.is_half_full() && !pool.is_scarce());
     let healthy = Vec::from_iter((0..10_000).map(outbox));
-    assert!(healthy.iter().all(|it| it.try_push(&broadcast).is_ok()));
+    assert!(
+        healthy
+            .iter()
+            .all(|it| it.try_push(&broadcast, Urgency::Immediate).is_ok())
+    );
     assert_eq!(
         pool.used(),
         before + broadcast.len() + limits::QUEUE_ITEM_BYTES
@@ -158,7 +162,10 @@ fn a_medium_event_does_not_wait_behind_large_replays_in_a_full_pool() {
     let mut waiting = Vec::new();
     let mut borrows_at_once = |number: usize, bytes: usize| {
         let outbox = &outboxes[number];
-        assert_eq!(outbox.try_push(&frame(bytes)), Err(PushError::Full));
+        assert_eq!(
+            outbox.try_push(&frame(bytes), Urgency::Immediate),
+            Err(PushError::Full)
+        );
         let mut credit = Box::pin(outbox.credit(bytes).expect("the outbox is starved"));
         let is_granted = futures_util::FutureExt::now_or_never(&mut credit).is_some();
         waiting.push(credit);

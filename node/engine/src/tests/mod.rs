@@ -12,6 +12,7 @@ mod lifetime;
 mod memory;
 mod shared_payloads;
 mod wire;
+mod write_interval;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,7 +33,7 @@ use super::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler, Handshake, Message, Refused,
     SessionHandle,
 };
-use crate::wire::WebSocketConnection;
+use crate::wire::{WebSocketConnection, WireOptions};
 
 /// A call that the handler received.
 #[derive(Debug, PartialEq, Eq)]
@@ -163,6 +164,15 @@ pub(super) async fn rig_with(config: EngineConfig, received: &'static [u8]) -> R
 }
 
 async fn rig_of(query: &str, config: EngineConfig, received: &'static [u8]) -> Rig {
+    rig_on_wire(query, config, WireOptions::default(), received).await
+}
+
+async fn rig_on_wire(
+    query: &str,
+    config: EngineConfig,
+    wire: WireOptions,
+    received: &'static [u8],
+) -> Rig {
     let (client, server) = tokio::io::duplex(PIPE_BYTES);
     let (seen, seen_by_test) = mpsc::channel(1000);
     let release = Arc::new(Notify::new());
@@ -172,7 +182,7 @@ async fn rig_of(query: &str, config: EngineConfig, received: &'static [u8]) -> R
         session: Mutex::new(None),
     });
     let acceptor: Arc<dyn Acceptor> = opener.clone();
-    let engine = Engine::new(1, config, Entropy::from_seed(1), acceptor);
+    let engine = Engine::new(1, config, Entropy::from_seed(1), acceptor).with_wire(wire);
     let engine = Arc::new(engine.with_memory(Memory::new(128 << 20, true)));
     let (read, write) = tokio::io::split(server);
     let received = Bytes::from_static(received);

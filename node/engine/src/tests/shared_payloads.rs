@@ -6,7 +6,7 @@ use roomcast_types::{fuzz, limits};
 use super::*;
 use crate::deflate::{Deflate, inflate};
 use crate::frames::SharedPayload;
-use crate::outbox::{Batch, Outbox};
+use crate::outbox::{Batch, Outbox, Urgency};
 use crate::transport::FrameSink;
 use crate::websocket::WebSocketSink;
 use crate::wire::Framing;
@@ -118,7 +118,7 @@ fn a_shared_payload_counts_once_and_until_its_last_recipient_has_it() {
     let (pool, payload) = (&memory.deliveries, payload(1_000_000, Vec::new()));
     let queue = |tail: &[u8]| {
         let outbox = Outbox::new(small().outbox, Arc::clone(&memory));
-        let pushed = outbox.try_push(&Frames::around(b"42", &payload, tail));
+        let pushed = outbox.try_push(&Frames::around(b"42", &payload, tail), Urgency::Immediate);
         pushed.map(|_| outbox)
     };
     let mut outboxes: Vec<_> = (0..1000).map(|_| queue(b"]").unwrap()).collect();

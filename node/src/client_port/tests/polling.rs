@@ -1,5 +1,7 @@
 //! Tests long-polling against the behaviour of the Node.js server, with raw bytes over TCP.
 
+use roomcast_types::limits::PAYLOAD_PACKETS_LARGE_MAX;
+
 use super::*;
 
 pub(super) const POLLING: &str = "/socket.io/?EIO=4&transport=polling";
@@ -358,6 +360,20 @@ async fn a_payload_has_sixteen_packets_at_most() {
     assert_eq!(packets[20..22], ["4540-[]", "bAAAA"]);
     assert_eq!(packets[60], "bJycn");
     assert_eq!(session.outbox_depth(), (0, 0));
+}
+
+#[tokio::test]
+async fn the_javascript_library_gets_a_backlog_in_few_payloads() {
+    let (port, _) = port();
+    let (_, body, _) = ask(&port, &format!("GET {POLLING}&t=k3x9q2ab"), "Host: a\r\n").await;
+    let sid = body.split('"').nth(3).unwrap();
+    let session = port.engine().registry().sessions().remove(0);
+    for _ in 0..PAYLOAD_PACKETS_LARGE_MAX + 3 {
+        session.try_push(&Frames::text("4a".into())).unwrap();
+    }
+    for expected in [PAYLOAD_PACKETS_LARGE_MAX, 3] {
+        assert_eq!(get(&port, sid).await.1.split('\x1e').count(), expected);
+    }
 }
 
 /// Some clients use their clock as `t`. On Windows it ticks every 16 ms.

@@ -80,6 +80,7 @@ cookie | a b | `a b` is not a valid cookie name => a name of letters
 client-bundle-dir | nowhere | `nowhere` is not a directory => the directory `dist` of
 client-bundle-dir | src | `src` does not contain socket.io.js => the directory `dist` of
 websocket-compression | on | `on` is not a valid size => off, or a size
+write-interval | 1s | `1s` is out of range => 0ms to 250ms
 allow-eio3 | maybe | `maybe` is not a valid value => on or off
 http-compression | on | `on` is not a valid size => off, or a size
 http-compression | 2GiB | `2GiB` is not a valid size => off, or a size
@@ -205,6 +206,7 @@ cors-max-age 1h
 cookie io
 client-bundle-dir @
 websocket-compression 3KiB
+write-interval 20ms
 allow-eio3 on
 offsets all
 counted-addresses all

@@ -76,6 +76,9 @@ pub const POLLING_CLOSE_DEADLINE: Duration = Duration::from_secs(5);
 /// Packets per response to a polling GET; the rest waits for the next GET. The Python client
 /// accepts no more (engineio `payload.py`, `max_decode_packets`).
 pub const PAYLOAD_PACKETS_MAX: usize = 16;
+/// The same limit for clients that accept any number. It bounds the time for which a browser
+/// dispatches one response, and the time for which a PING waits behind it.
+pub const PAYLOAD_PACKETS_LARGE_MAX: usize = 1024;
 /// Frames that may be queued on a writable connection when a volatile event arrives. Above this,
 /// the event is dropped.
 pub const VOLATILE_BEHIND_MAX: usize = 64;
