@@ -22,7 +22,6 @@
 //! - `rates`: rate limiters.
 //! - `request`: one HTTP request on a connection of its own.
 //! - `shutdown`: cancellation and tracking of tasks.
-//! - `strand`: several futures in one task.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.
 //! - `write_timeout`: the timeout for writes to a client that does not read.
@@ -52,7 +51,6 @@ pub mod process;
 pub mod rates;
 pub mod request;
 pub mod shutdown;
-pub mod strand;
 pub mod tls;
 pub mod traces;
 pub mod write_timeout;

@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ClientWriteError;
-use openraft::impls::ProgressResponder;
-use openraft::raft::{AppendEntriesRequest, AppendError, ClientWriteResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, WriteOption};
 use openraft::storage::Snapshot;
 use openraft::{Instant as _, Raft, ServerState};
 use parking_lot::Mutex;
 use roomcast_platform::files::DirectoryWrites;
-use roomcast_platform::strand::Strand;
 use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_wal::{Space, Wal};
@@ -132,12 +131,12 @@ impl RaftGroup {
             unreadable: log.unreadable.clone(),
         };
         let lagging_disks = network.lagging_disks.clone();
-        let (raft_config, strand) = (raft_config(&config.timings)?, Strand::default());
+        let raft_config = raft_config(&config.timings)?;
         let end = log.end().1.map_or(0, |last| last.index);
         let applied = || divergence.applied.load(Ordering::Relaxed);
         let replayed = || format!("group {id} to replay its log: entry {} of {end}", applied());
         let raft = Raft::new(config.node_id, raft_config, network, log.clone(), machine);
-        let raft = progress::with_progress(&peers.waits, replayed, strand.scope(raft)).await;
+        let raft = progress::with_progress(&peers.waits, replayed, raft).await;
         let raft = raft.map_err(|e| failed(&e))?;
         // After this call the metrics have the membership of the log.
         raft.with_raft_state(|_| ()).await.map_err(|e| failed(&e))?;
@@ -151,7 +150,7 @@ impl RaftGroup {
             stopping: stopping.clone(),
             on_fatal: config.on_fatal.clone(),
         };
-        strand.spawn(Box::pin(publisher.run(raft.metrics())));
+        edge::spawn(publisher.run(raft.metrics()));
         Ok(Self {
             id,
             state,
@@ -199,29 +198,31 @@ impl RaftGroup {
         self.status.clone()
     }
 
-    /// Appends a command if this node is the leader. Returns after the entry has been assigned an
-    /// index, so sequential calls keep their order.
-    pub(crate) async fn propose(&self, command: Bytes) -> Result<u64, ProposeError> {
-        if command.len() > ENTRY_BYTES_MAX {
+    /// Appends commands if this node is the leader, as consecutive entries that share one write and
+    /// one message to each follower. Returns the last index as soon as it is assigned, so
+    /// sequential calls keep their order.
+    pub(crate) async fn propose(&self, commands: Vec<Bytes>) -> Result<u64, ProposeError> {
+        assert!(!commands.is_empty(), "an append needs a command");
+        if commands.iter().any(|it| it.len() > ENTRY_BYTES_MAX) {
             return Err(ProposeError::TooLarge);
         }
         if !self.barrier.accepts_entries() {
             return Err(ProposeError::NotLeader(None));
         }
+        // openraft appends all of the commands or none.
         let (accepted, index) = oneshot::channel();
-        let proposal = Proposal {
+        let (count, mut accepted) = (commands.len(), Some(accepted));
+        let proposals = (1..).zip(commands).map(|(number, command)| Proposal {
             command,
-            accepted: Some(accepted),
-        };
-        let (responder, outcome) =
-            ProgressResponder::<TypeConfig, ClientWriteResult<TypeConfig>>::complete_only();
-        let sent = self.raft.client_write_ff(proposal, Some(responder)).await;
-        sent.map_err(|_| ProposeError::Stopped)?;
+            accepted: accepted.take_if(|_| number == count),
+        });
+        let sent = (self.raft).client_write_many(proposals, WriteOption::default());
+        let mut outcomes = sent.await.map_err(|_| ProposeError::Stopped)?;
         if let Ok(index) = index.await {
             return Ok(index);
         }
-        match outcome.await {
-            Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
+        match outcomes.next().await {
+            Some(Ok(Err(ClientWriteError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::NotLeader(forward.leader_id))
             }
             _ => Err(ProposeError::Stopped),

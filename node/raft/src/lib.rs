@@ -2,7 +2,7 @@
 //!
 //! The modules follow from the lowest layer to the highest (see ARCHITECTURE.md).
 //!
-//! - `runtime`: runs openraft's tasks in strands.
+//! - `runtime`: openraft's runtime.
 //! - `timings`: the heartbeat interval and the election timeouts.
 //! - `types`: openraft's type configuration.
 //! - `peers`: addresses of and connections to the other nodes.

@@ -1,37 +1,21 @@
-//! openraft's runtime: tokio, with each new task in the current [`Strand`].
-//!
-//! A group's core, replication and heartbeats thus share one task. On a follower, the task that
-//! reads an append stream shares that of its connection.
+//! openraft's runtime: tokio, with another watch channel.
 //!
 //! - `watch`: a cheaper watch channel than tokio's.
 
 mod watch;
 
-use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use openraft::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime};
-use roomcast_platform::strand::Strand;
-use tokio::sync::oneshot;
+use tokio::task::{JoinError, JoinHandle};
 
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
-/// Why a task has no result.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum JoinError {
-    #[error("the task panicked")]
-    Panicked,
-    #[error("the task was cancelled")]
-    Cancelled,
-}
-
 impl AsyncRuntime for Runtime {
     type JoinError = JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = BoxFuture<'static, Result<T, JoinError>>;
+    type JoinHandle<T: OptionalSend + 'static> = JoinHandle<T>;
     type Sleep = tokio::time::Sleep;
     type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
@@ -47,15 +31,11 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let (sender, result) = oneshot::channel();
-        let task = AssertUnwindSafe(future.boxed()).catch_unwind();
-        let task = task.map(|ended| drop(sender.send(ended.or(Err(JoinError::Panicked)))));
-        Strand::current().unwrap_or_default().spawn(task.boxed());
-        Box::pin(result.map(|result| result.unwrap_or(Err(JoinError::Cancelled))))
+        TokioRuntime::spawn(future)
     }
 
     fn is_panic(error: &JoinError) -> bool {
-        matches!(error, JoinError::Panicked)
+        error.is_panic()
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -5,6 +5,7 @@
 //! longer group commit saves CPU time, but adds latency. These changes do not help:
 //! - sending a commit notice only with the next append,
 //! - reporting a finished sync through the runtime's I/O driver,
+//! - running openraft's tasks and the peer connections in one tokio task,
 //! - `O_DIRECT`.
 //!
 //! A virtual machine's CPU quota can cause the p99, if it also covers the disk emulation.

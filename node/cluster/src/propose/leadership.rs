@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::clock::unix_ms;
@@ -25,12 +25,13 @@ use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{Feature, Features, GroupState};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::admission::{BatchId, GroupGrants, Sequence};
 use super::encode;
 use super::lease_table::LeaseTable;
+use super::rounds::{HeldBatch, Rounds};
 use super::state_memory::{Capacities, due_limit};
 use super::window::Window;
 use crate::replica::Replica;
@@ -60,6 +61,7 @@ pub(crate) struct Leadership {
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
     admission: GroupGrants,
+    rounds: Mutex<Rounds>,
     lease_table: Mutex<LeaseTable>,
     /// Signals that the state has a backlog.
     backlog: Notify,
@@ -140,6 +142,7 @@ impl Leadership {
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             admission: GroupGrants::new(window),
+            rounds: Mutex::new(Rounds::new()),
             lease_table: Mutex::default(),
             backlog: Notify::new(),
             leads: Notify::new(),
@@ -176,6 +179,10 @@ impl Leadership {
         loop {
             let ordered = self.order.lock().await;
             let term = self.accepting_term()?;
+            if self.rounds.lock().blocks(term, batch) {
+                self.append_round().await;
+                continue;
+            }
             match (self.check(term, batch), permit.take()) {
                 (Sequence::Duplicate, _) => return Ok(()),
                 // The producer resends all its batches.
@@ -195,16 +202,63 @@ impl Leadership {
                             .await?,
                     );
                 }
-                (_, Some(mut permit)) => {
-                    permit.appended(command.len());
-                    let index = self.append(term, command).await?;
-                    self.admission.appended(term, index, batch, permit);
-                    // The entry may already be applied, or this node may have stepped down.
-                    self.release();
-                    return Ok(());
+                (_, Some(permit)) => {
+                    let (appended, mut outcome) = oneshot::channel();
+                    let held = HeldBatch {
+                        term,
+                        id: batch,
+                        command: command.clone(),
+                        permit,
+                        appended,
+                    };
+                    let until = self.rounds.lock().hold(Instant::now(), held);
+                    let _ordered = match until {
+                        None => ordered,
+                        Some(until) => {
+                            drop(ordered);
+                            if let Ok(outcome) = timeout_at(until, &mut outcome).await {
+                                return outcome.unwrap_or(Err(ProposeError::NotLeader(None)));
+                            }
+                            self.order.lock().await
+                        }
+                    };
+                    if outcome.is_empty() {
+                        self.append_round().await;
+                    }
+                    return outcome.await.unwrap_or(Err(ProposeError::NotLeader(None)));
                 }
             }
         }
+    }
+
+    /// Appends the open round, and tells each of its callers the outcome. The caller holds the lock
+    /// `order`. If it is cancelled, the other callers fail, and their producers resend.
+    async fn append_round(&self) {
+        let mut round = self.rounds.lock().take();
+        let Some(term) = round.first().map(|held| held.term) else {
+            return;
+        };
+        probe!("batches of several nodes in one append", round.len() > 1);
+        for held in &mut round {
+            held.permit.appended(held.command.len());
+        }
+        let commands = Vec::from_iter(round.iter().map(|held| &held.command));
+        let last_index = match self.accepting_term() {
+            Ok(current) if current == term => self.append(term, &commands).await,
+            other => other.and(Err(ProposeError::NotLeader(None))),
+        };
+        if let Ok(last_index) = last_index {
+            self.rounds.lock().appended(last_index, &round);
+        }
+        for (later, held) in (0..round.len() as u64).rev().zip(round) {
+            if let Ok(last_index) = last_index {
+                (self.admission).appended(term, last_index - later, held.id, held.permit);
+            }
+            // The caller is gone if its stream has ended.
+            held.appended.send(last_index.map(drop)).ok();
+        }
+        // The entries may already be applied, or this node may have stepped down.
+        self.release();
     }
 
     fn check(&self, term: u64, batch: BatchId) -> Sequence {
@@ -220,10 +274,16 @@ impl Leadership {
     /// Releases the room in the window that this group no longer needs.
     fn release(&self) {
         if !self.consensus.status(self.group).leading {
-            return self.admission.step_down();
+            return self.step_down();
         }
-        let applied = self.replica.read(GroupState::position).index;
+        let applied = *self.replica.applied().borrow();
         self.admission.release(applied);
+        self.rounds.lock().applied(Instant::now(), applied);
+    }
+
+    fn step_down(&self) {
+        self.admission.step_down();
+        self.rounds.lock().step_down();
     }
 
     /// Waits for `work`, unless this node stops accepting entries first.
@@ -240,7 +300,11 @@ impl Leadership {
     /// Proposes a small command, which never waits for room.
     async fn propose(&self, command: &Bytes) -> Result<(), ProposeError> {
         let _ordered = self.order.lock().await;
-        self.append(self.accepting_term()?, command).await.map(drop)
+        // The command must not overtake a batch. A batch whose caller is gone has no timer either.
+        self.append_round().await;
+        self.append(self.accepting_term()?, &[command])
+            .await
+            .map(drop)
     }
 
     /// The current term, if this node leads and can store entries.
@@ -257,22 +321,25 @@ impl Leadership {
         Ok(status.term)
     }
 
-    /// Stamps a command and appends it. The caller holds the lock `order`.
-    async fn append(&self, term: u64, command: &Bytes) -> Result<u64, ProposeError> {
-        if self.missing_epoch().is_some() && !self.leads_to_epoch(command) {
+    /// Stamps commands, appends them and returns the last index. The caller holds the lock `order`.
+    async fn append(&self, term: u64, commands: &[&Bytes]) -> Result<u64, ProposeError> {
+        if self.missing_epoch().is_some() && !commands.iter().all(|it| self.leads_to_epoch(it)) {
             return Err(ProposeError::NotLeader(None));
         }
         let elapsed = self.clock.lock().elapsed(term);
-        let stamp = Command {
+        let mut stamp = Command {
             elapsed_us: u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
             wall_ms: unix_ms(),
             ..Command::default()
         };
-        // Encoded protobuf messages merge by concatenation: the payload is not decoded here.
-        let mut stamped = BytesMut::with_capacity(stamp.encoded_len() + command.len());
-        stamped.extend_from_slice(&stamp.encode_to_vec());
-        stamped.extend_from_slice(command);
-        let index = self.consensus.append(self.group, stamped.freeze()).await?;
+        let stamped = commands.iter().map(|command| {
+            // Encoded protobuf messages merge by concatenation: the payload is not decoded here.
+            let entry = [&stamp.encode_to_vec(), &command[..]].concat();
+            // The first entry carries the whole time.
+            stamp.elapsed_us = 0;
+            Bytes::from(entry)
+        });
+        let index = self.consensus.append(self.group, stamped.collect()).await?;
         self.clock.lock().stamp(term, elapsed);
         Ok(index)
     }
@@ -381,7 +448,7 @@ impl Leadership {
             let status = self.consensus.status(self.group);
             if !status.leading {
                 self.clock.lock().step_down();
-                self.admission.step_down();
+                self.step_down();
                 acted = None;
                 // A follower sleeps until it becomes the leader.
                 if statuses.wait_for(|status| status.leading).await.is_err() {

@@ -6,10 +6,12 @@
 //! - `trial`: the operations for an event that is sent on trial.
 //! - `submissions`: reserves memory for operations, and passes them to the proposer.
 //! - `proposer`: batches operations, and resends them until they are applied.
+//! - `group_commit`: when operations or batches wait in order to share a commit.
 //! - `pending`: the batches in flight.
 //! - `leader_link`: sends commands to the leader.
 //! - `leadership`: the leader's duties: log time, bootstrap, lease expiry.
 //! - `admission`: which batches the leader appends, and when.
+//! - `rounds`: the batches that the leader appends together.
 //! - `window`: how many bytes a leader may have uncommitted.
 //! - `lease_table`: the leader's record of lease renewals.
 //! - `state_memory`: the memory limit that the leader writes to the log.
@@ -18,6 +20,7 @@
 mod admission;
 pub(crate) mod completion;
 pub(crate) mod disconnection;
+mod group_commit;
 pub(crate) mod leader_link;
 pub(crate) mod leadership;
 pub(crate) mod lease;
@@ -25,6 +28,7 @@ mod lease_table;
 pub(crate) mod pending;
 pub(crate) mod proposer;
 pub(crate) mod result;
+mod rounds;
 mod state_memory;
 pub(crate) mod submissions;
 pub(crate) mod trial;

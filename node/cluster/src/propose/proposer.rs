@@ -6,9 +6,7 @@
 //! it.
 //!
 //! - `queue`: the waiting operations, in one lane per namespace.
-//! - `group_commit`: when a batch waits for more operations.
 
-mod group_commit;
 mod queue;
 
 use std::collections::VecDeque;
@@ -29,9 +27,9 @@ use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::group_commit::GroupCommit;
 use self::queue::{BatchBudget, Queue};
 use super::encode;
+use super::group_commit::GroupCommit;
 use super::leader_link::Leader;
 use super::lease::Lease;
 use super::pending::PendingBatches;
@@ -95,8 +93,6 @@ pub(crate) struct Proposer<L> {
     next_sequence: u64,
     /// [`RESEND_AFTER`] plus the round trips. Recomputed each time it expires.
     resend_after: Duration,
-    /// After a batch with many connects or disconnects, more of them are collected until this time.
-    coalesce_until: Option<Instant>,
     group_commit: GroupCommit,
     metrics: Metrics,
 }
@@ -157,8 +153,7 @@ impl<L: Leader> Proposer<L> {
             in_flight: VecDeque::new(),
             next_sequence: 1,
             resend_after: RESEND_AFTER,
-            coalesce_until: None,
-            group_commit: GroupCommit::default(),
+            group_commit: GroupCommit::new(limits::GROUP_COMMIT_DELAY),
             metrics: Metrics::new(),
         }
     }
@@ -328,8 +323,7 @@ impl<L: Leader> Proposer<L> {
         match self.in_flight.len() - self.granted_count() {
             limits::BATCHES_IN_FLIGHT_MAX.. => false,
             _ if waiting.count >= limits::BATCH_OPS_WORTHWHILE => true,
-            0 if !is_held && self.coalesce_until.is_none() => waiting.count > 0,
-            0 if !is_held && waiting.churn < waiting.count => true,
+            0 if !is_held => waiting.count > 0,
             _ => {
                 waiting.bytes >= limits::BATCH_BYTES_WORTHWHILE
                     || waiting.rooms >= limits::BATCH_ROOMS_MAX
@@ -362,9 +356,6 @@ impl<L: Leader> Proposer<L> {
         }
         let (now, op_count) = (Instant::now(), taken.len());
         let deadlines: Vec<_> = taken.iter().map(|it| it.deadline).collect();
-        let churn = taken.iter().filter(|it| it.is_churn()).count();
-        self.coalesce_until =
-            (churn >= limits::BATCH_CROWD_MIN).then(|| now + limits::BATCH_CROWD_PAUSE);
         let split = |it: Submission| {
             (
                 Op {
@@ -443,23 +434,15 @@ impl<L: Leader> Proposer<L> {
             .group_commit
             .holds_until(now, self.queue.totals().count);
         let (sweep, far) = (self.queue.sweep_at(), now + Duration::from_secs(60));
-        [
-            check,
-            self.retry_at,
-            give_up,
-            sweep,
-            held,
-            self.coalesce_until,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
-        .unwrap_or(far)
+        [check, self.retry_at, give_up, sweep, held]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(far)
     }
 
     fn on_timer(&mut self) {
         let now = Instant::now();
-        self.coalesce_until.take_if(|until| *until <= now);
         let has_leader = self.lease.is_fresh(LEADER_SEEN_WITHIN);
         for batch in &mut self.in_flight {
             if batch.deadline.is_none_or(|deadline| now < deadline) {

@@ -78,15 +78,6 @@ impl Submission {
     pub(super) fn room_count(&self) -> usize {
         room_count(&self.kind)
     }
-
-    /// Whether the operation occurs in bursts when many clients connect or disconnect at once.
-    pub(super) fn is_churn(&self) -> bool {
-        use Kind::{Away, Connect, Disconnect, Join, Resume};
-        matches!(
-            self.kind,
-            Connect(_) | Resume(_) | Join(_) | Away(_) | Disconnect(_)
-        )
-    }
 }
 
 /// The memory for the operations of all groups.

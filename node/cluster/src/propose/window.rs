@@ -14,8 +14,9 @@ use tokio::time::Instant;
 
 /// The commit time that a saturated log has within one region.
 const TARGET: Duration = Duration::from_millis(200);
-/// Added to every measured limit. It makes the limits of competing leaders converge.
-const BYTES_MIN: usize = 128 * 1024;
+/// Added to every measured limit. It makes the limits of competing leaders converge. Each
+/// lane of each leader can queue this much however slow the disks are, so it must be small.
+const BYTES_MIN: usize = 64 * 1024;
 
 /// The window of all groups that this node leads.
 #[derive(Debug)]

@@ -374,14 +374,15 @@ impl Consensus {
     /// # Errors
     /// The entry was not appended; see [`ProposeError`].
     pub async fn propose(&self, group: GroupId, command: Bytes) -> Result<(), ProposeError> {
-        self.append(group, command).await.map(drop)
+        self.append(group, vec![command]).await.map(drop)
     }
 
-    /// Like [`Self::propose`], and returns the entry's index.
+    /// Like [`Self::propose`] for one or more commands, which become consecutive entries and share
+    /// one sync on each member. Returns the last entry's index.
     #[doc(hidden)]
-    pub async fn append(&self, group: GroupId, command: Bytes) -> Result<u64, ProposeError> {
+    pub async fn append(&self, group: GroupId, commands: Vec<Bytes>) -> Result<u64, ProposeError> {
         match self.group(group) {
-            Some(group) => group.propose(command).await,
+            Some(group) => group.propose(commands).await,
             None => Err(ProposeError::NotLeader(self.status(group).leader)),
         }
     }

@@ -15,7 +15,6 @@ use roomcast_platform::cadence::Cadence;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
-use roomcast_platform::strand::Strand;
 use roomcast_platform::tls::{MaybeTlsStream, MemberStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
@@ -332,10 +331,7 @@ impl Peers {
             _ => Liveness::Data(lost),
         };
         let window = stream_window_bytes(&self.memory);
-        // The other classes have many streams or much data, and can use several threads.
-        let is_lean = matches!(class, Class::Control | Class::Append | Class::Traffic);
-        let strand = is_lean.then(Strand::default);
-        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window, strand)?;
+        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window)?;
         channels.insert((node, class), (address, channel.clone()));
         if class == Class::Control {
             // The stream would stay at the former address.
@@ -378,7 +374,7 @@ impl Peers {
 
 /// Creates a channel that connects on first use and reconnects after a failure.
 pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
-    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES, None)
+    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES)
 }
 
 fn lazy_channel(
@@ -386,7 +382,6 @@ fn lazy_channel(
     tls: Option<&MemberTls>,
     liveness: Liveness,
     stream_window: u32,
-    strand: Option<Strand>,
 ) -> Option<Channel> {
     let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
         Ok(endpoint) => endpoint,
@@ -398,10 +393,6 @@ fn lazy_channel(
     let (ping_interval, ping_timeout) = match liveness {
         Liveness::Alone | Liveness::Control(_) => (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT),
         Liveness::Data(_) => (KEEPALIVE_DATA_INTERVAL, KEEPALIVE_DATA_TIMEOUT),
-    };
-    let endpoint = match strand {
-        Some(strand) => endpoint.executor(strand),
-        None => endpoint,
     };
     let endpoint = endpoint
         .http2_keep_alive_interval(ping_interval)

@@ -6,22 +6,15 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use http::Request;
-use hyper::body::Incoming;
-use hyper::rt::Executor;
 use hyper::server::conn::http2;
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::listener::accept;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::strand::Strand;
 use roomcast_platform::tls::{MaybeTlsStream, MemberStream};
 use roomcast_proto::peer::peer_server::PeerServer;
 use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
@@ -40,8 +33,6 @@ use super::settings::{
 
 /// How long to wait for the server task after its connections are told to close.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The frequent calls that only pass messages on.
-const LEAN_CALLS: [&str; 5] = ["/Append", "/Propose", "/Heartbeats", "/Renew", "/Contact"];
 static REJECTIONS: LogThrottle = LogThrottle::new();
 
 /// The gRPC service for other nodes.
@@ -112,7 +103,7 @@ impl PeerPort {
                             Some(tls) => tls.accept(stream).await,
                         };
                         match link.map(|link| MemberStream::new(link, tls.as_ref())) {
-                            Ok(link) => Strand::run(serve(link, service, window).boxed()).await,
+                            Ok(link) => serve(link, service, window).await,
                             Err(error) => log_rejection(remote, &error),
                         }
                     });
@@ -135,33 +126,12 @@ fn log_rejection(remote: SocketAddr, error: &io::Error) {
     });
 }
 
-/// Runs a call in its connection's strand if it is one of [`LEAN_CALLS`], and otherwise in a task.
-/// hyper passes each call to the service directly before the executor.
-#[derive(Clone, Default)]
-struct CallExecutor {
-    is_lean: Arc<AtomicBool>,
-}
-
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for CallExecutor {
-    fn execute(&self, call: F) {
-        match Strand::current().filter(|_| self.is_lean.load(Relaxed)) {
-            Some(strand) => strand.execute(call),
-            None => drop(edge::spawn(call)),
-        }
-    }
-}
-
 async fn serve(stream: MemberStream, service: PeerServer<PeerPort>, window: u32) {
-    let (executor, timer) = (CallExecutor::default(), SilenceTimer::new());
-    let (is_lean, silence) = (Arc::clone(&executor.is_lean), timer.clone());
+    let timer = SilenceTimer::new();
+    let silence = timer.clone();
     let stream = InspectReader::new(stream, move |_: &[u8]| silence.received());
     let service = TowerToHyperService::new(service);
-    let service = service_fn(move |request: Request<Incoming>| {
-        let path = request.uri().path();
-        is_lean.store(LEAN_CALLS.iter().any(|it| path.ends_with(it)), Relaxed);
-        service.call(request)
-    });
-    let served = http2::Builder::new(executor)
+    let served = http2::Builder::new(TokioExecutor::new())
         .timer(timer)
         .keep_alive_interval(KEEPALIVE_SERVER_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_DATA_TIMEOUT)

@@ -11,7 +11,6 @@ use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapsh
 use openraft::{OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
 use roomcast_platform::files::DirectoryWrites;
-use roomcast_platform::strand::Strand;
 use tokio::sync::watch;
 
 use crate::api::{Committed, FrozenState, StateMachine};
@@ -151,8 +150,6 @@ impl RaftStateMachine<TypeConfig> for Machine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        // The work on the state can take long, and must not delay the group's heartbeats.
-        Strand::leave().await;
         let (mut batch, mut page) = (Batch::default(), Vec::new().into_iter());
         while let Some((mut entry, responder)) = entries.try_next().await? {
             // The page continues with this entry, unless it is used up.
@@ -181,7 +178,6 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Strand::leave().await;
         Builder {
             frozen: Mutex::new(Some(self.state.freeze())),
             meta: SnapshotMeta {
@@ -200,7 +196,6 @@ impl RaftStateMachine<TypeConfig> for Machine {
         meta: &SnapshotMeta,
         file: SnapshotFile,
     ) -> io::Result<()> {
-        Strand::leave().await;
         let snapshots = self.snapshots.clone();
         let (writes, kept) = (self.writes.clone(), file.clone());
         writes.run(move || snapshots.keep(&kept)).await?;

@@ -24,15 +24,14 @@ pub const BATCH_OPS_WORTHWHILE: usize = 64;
 /// The same threshold as [`BATCH_OPS_WORTHWHILE`], in bytes.
 pub const BATCH_BYTES_WORTHWHILE: usize = 64 * 1024;
 /// How long after a commit the next batch may wait for more operations, while operations overlap.
-pub const GROUP_COMMIT_DELAY: Duration = Duration::from_micros(900);
+/// The runtime's timer adds up to 1 ms.
+pub const GROUP_COMMIT_DELAY: Duration = Duration::from_millis(2);
+/// How long after a commit the leader may wait for the batches of more nodes. It exceeds
+/// [`GROUP_COMMIT_DELAY`] by one step of the timer, so that the held batches arrive in time.
+pub const LEADER_COMMIT_DELAY: Duration = Duration::from_millis(3);
 /// The consecutive batches that must have overlapped with other operations before a batch waits.
 /// One caller's burst overlaps only once, if it fits one batch.
 pub const GROUP_COMMIT_ROUNDS_MIN: u32 = 3;
-/// The number of connects, joins and disconnects in one batch that signals a burst.
-pub const BATCH_CROWD_MIN: usize = 3;
-/// The shortest pause after such a batch before the next batch of only those operations, unless
-/// that reaches [`BATCH_OPS_WORTHWHILE`] first. Any other operation ends the pause.
-pub const BATCH_CROWD_PAUSE: std::time::Duration = std::time::Duration::from_millis(4);
 /// Proposals queued on a stream to a leader. Above this, a proposal is retried later. It exceeds
 /// [`BATCHES_IN_FLIGHT_MAX`], so that only a stalled leader fills the queue.
 pub const PROPOSE_STREAM_MAX: usize = 16;

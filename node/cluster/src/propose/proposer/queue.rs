@@ -67,7 +67,6 @@ pub(super) struct Totals {
     pub(super) count: usize,
     pub(super) bytes: usize,
     pub(super) rooms: usize,
-    pub(super) churn: usize,
 }
 
 #[derive(Debug, Default)]
@@ -102,7 +101,6 @@ impl Totals {
             count: by(self.count, 1),
             bytes: by(self.bytes, submission.bytes),
             rooms: by(self.rooms, submission.room_count()),
-            churn: by(self.churn, submission.is_churn().into()),
         }
     }
 

@@ -282,26 +282,6 @@ async fn nothing_is_proposed_before_the_registration_is_seen() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_burst_of_joins_delays_the_next_batch_of_joins_but_not_an_event() {
-    let rig = Rig::registered().await;
-    rig.submit(&["+a", "+b", "+c"]).await;
-    assert_eq!(rig.batches(), [batch(1, "+a +b +c")]);
-    rig.apply(1, 3).await;
-    rig.submit(&["+d", "+e"]).await;
-    assert_eq!(rig.batches(), []);
-    rig.submit(&["+f", "event"]).await;
-    assert_eq!(rig.batches(), [batch(2, "+d +e +f event")]);
-    rig.apply(2, 4).await;
-    rig.submit(&["+g"]).await;
-    assert_eq!(rig.batches(), []);
-    pass(limits::BATCH_CROWD_PAUSE).await;
-    assert_eq!(rig.batches(), [batch(3, "+g")]);
-    rig.apply(3, 1).await;
-    rig.submit(&["+h"]).await;
-    assert_eq!(rig.batches(), [batch(4, "+h")], "that was no crowd");
-}
-
-#[tokio::test(start_paused = true)]
 async fn operations_accumulate_while_batches_are_in_flight() {
     let rig = Rig::registered().await;
     rig.submit(&["a"]).await;
