@@ -150,7 +150,7 @@ impl Hub {
             && (self.config.names(namespace) || self.registry.all().is_empty());
         let group = self.cluster.group_of(namespace);
         // Closing a namespace is how an operator retires it.
-        let is_open = group.with_state(|state| state.fence(namespace).is_none());
+        let is_open = group.fence(namespace).is_none();
         if is_open && (is_awaited || self.knows(namespace)) {
             group
                 .outages()

@@ -84,7 +84,7 @@ impl<'a> Explainer<'a> {
             self.lines.extend(refusals);
         }
         let namespace = &self.query.namespace;
-        if let Some(fence) = self.group.with_state(|state| state.fence(namespace)) {
+        if let Some(fence) = self.group.fence(namespace) {
             verdict = format!("{verdict}; the namespace {namespace} {}", describe(fence));
         }
         if self.cluster.consensus().leader(self.group.id).is_none() {

@@ -151,7 +151,7 @@ pub(super) async fn list(
     let mut page = query.page(all)?;
     for stats in &mut page.namespaces {
         let group = cluster.group_of(&stats.name);
-        let fence = group.with_state(|state| state.fence(&stats.name));
+        let fence = group.fence(&stats.name);
         stats.fence = fence.map(|fence| match fence {
             Fence::Closed => "closed",
             Fence::Leaving => "leaving",

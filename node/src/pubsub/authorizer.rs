@@ -52,6 +52,8 @@ pub(crate) struct Authorizer {
     tracked: Arc<Mutex<TrackedSockets>>,
     /// Held while a socket is updated, so that older rights never overwrite newer ones.
     syncing: Arc<Mutex<()>>,
+    /// The grants that were computed last, with which the next ones share their memory.
+    recent_grants: Arc<Mutex<Grants>>,
 }
 
 /// The sockets of this node that the policy applies to.
@@ -136,6 +138,7 @@ impl Authorizer {
             allows_unlisted,
             tracked: Arc::default(),
             syncing: Arc::default(),
+            recent_grants: Arc::default(),
         }
     }
 
@@ -255,7 +258,9 @@ impl Authorizer {
         }
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
         // A socket that the file no longer covers has no rights.
-        let grants = Arc::new(grants.ok().flatten().unwrap_or_else(Grants::void));
+        let mut grants = grants.ok().flatten().unwrap_or_else(Grants::void);
+        grants.share(&mut self.recent_grants.lock());
+        let grants = Arc::new(grants);
         let pool = &socket.local.session.account().memory().connections;
         let granted = CachedGrants {
             _memory: Arc::new(pool.charge(socket.namespace(), grants.bytes())),
@@ -295,9 +300,7 @@ impl Authorizer {
         let Some(grants) = self.grants(socket) else {
             return;
         };
-        if let Some(access) = &socket.local.meta {
-            access.set_by_policy(grants.sender_rooms());
-        }
+        socket.local.set_sender_rooms(|| grants.sender_rooms());
         self.watch_expiry(socket);
         // A backend with channels addresses a socket through a room that ends with its ID.
         let has_channel = socket.local.channel().is_some();

@@ -290,7 +290,7 @@ fn assigned_ack(socket: Option<Socket>, rooms: &[String], done: &Completed) -> S
 fn room_limit(socket: &Socket) -> Refusal {
     let max = socket
         .group
-        .with_state(|state| state.settings().rooms_per_socket_max);
+        .with_settings(|settings| settings.rooms_per_socket_max);
     // The list includes the private room, which does not count.
     let count = socket.rooms().len().saturating_sub(1);
     Refusal::invalid(format!(

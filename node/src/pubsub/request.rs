@@ -109,7 +109,7 @@ pub(super) fn check_lengths<'a>(
 ) -> Result<(), Refusal> {
     let max = socket
         .group
-        .with_state(|state| state.settings().room_name_bytes_max);
+        .with_settings(|settings| settings.room_name_bytes_max);
     match rooms.into_iter().any(|room| room.len() > max as usize) {
         true => Err(Refusal::invalid(format!(
             "a room's name must have at most {max} bytes (room_name_bytes_max)"

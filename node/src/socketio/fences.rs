@@ -51,7 +51,7 @@ pub(crate) struct FenceRule {
 impl Io {
     /// Returns the namespace's fence, as far as this node has applied the log.
     pub(crate) fn fence(&self) -> Option<Fence> {
-        self.group().with_state(|it| it.fence(&self.namespace))
+        self.group().fence(&self.namespace)
     }
 
     /// Rejects a read if another cell may have newer data.

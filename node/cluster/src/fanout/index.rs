@@ -3,17 +3,59 @@
 //! Only the fan-out uses the index, so it needs no lock. Members are stored in ordered maps, so
 //! delivery order does not depend on hashing.
 
-use std::cell::LazyCell;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use roomcast_state::Event;
 use roomcast_types::ids::{Incarnation, SocketId};
 
 use crate::socket::LocalSocket;
-use crate::socket::meta::MetaView;
+use crate::socket::meta::{MetaView, SenderCache};
 
-type Members = BTreeMap<SocketId, Arc<LocalSocket>>;
+type Members = BTreeMap<SocketId, Member>;
+/// A socket in one of an event's target rooms.
+type Membership<'a> = (SocketId, &'a Member, &'a Arc<str>);
+
+#[derive(Debug)]
+struct Member {
+    socket: Arc<LocalSocket>,
+    sender: SenderCache,
+}
+
+impl Member {
+    fn new(socket: &Arc<LocalSocket>) -> Self {
+        let (socket, sender) = (Arc::clone(socket), SenderCache::default());
+        Self { socket, sender }
+    }
+}
+
+/// A socket that an event is addressed to.
+pub(crate) struct Recipient<'a> {
+    pub(crate) socket: &'a Arc<LocalSocket>,
+    event: &'a Event,
+    rooms: OwnRooms<'a>,
+}
+
+/// The target rooms that a recipient is in.
+enum OwnRooms<'a> {
+    /// The event has no target room.
+    All,
+    One(&'a str, &'a SenderCache),
+    Listed(&'a [Membership<'a>]),
+}
+
+impl Recipient<'_> {
+    /// The recipient's view of the event's metadata, if it has asked for metadata.
+    pub(crate) fn view(&self) -> Option<MetaView> {
+        match self.rooms {
+            OwnRooms::All => MetaView::of(self.socket, self.event, Vec::new),
+            OwnRooms::One(room, cache) => MetaView::cached(self.socket, room, cache),
+            OwnRooms::Listed(own) => MetaView::of(self.socket, self.event, || {
+                own.iter().map(|(.., room)| Arc::clone(room)).collect()
+            }),
+        }
+    }
+}
 
 /// This node's sockets in one group, by id and by room.
 #[derive(Debug, Default)]
@@ -78,6 +120,7 @@ impl Index {
         let rooms = self.namespaces.get(namespace).into_iter();
         rooms
             .flat_map(|rooms| rooms.everyone.values())
+            .map(|member| &member.socket)
             .filter(|socket| socket.identity.as_deref() == Some(identity))
             .cloned()
             .collect()
@@ -92,7 +135,7 @@ impl Index {
             .namespaces
             .entry(Arc::clone(&socket.namespace))
             .or_default();
-        rooms.everyone.insert(socket.id, Arc::clone(&socket));
+        rooms.everyone.insert(socket.id, Member::new(&socket));
         *self.owners.entry(socket.owner).or_default() += 1;
         self.sockets.insert(
             socket.id,
@@ -113,13 +156,11 @@ impl Index {
             return;
         };
         entry.socket.rooms_changed();
-        for room in rooms {
-            if *room == entry.socket.id_text || entry.rooms.contains(room) {
-                continue;
-            }
-            entry.rooms.push(Arc::clone(room));
+        for room in rooms.iter().filter(|room| **room != entry.socket.id_text) {
             let members = namespace.rooms.entry(Arc::clone(room)).or_default();
-            members.insert(id, Arc::clone(&entry.socket));
+            if members.insert(id, Member::new(&entry.socket)).is_none() {
+                entry.rooms.push(Arc::clone(room));
+            }
         }
     }
 
@@ -128,7 +169,11 @@ impl Index {
             return;
         };
         entry.socket.rooms_changed();
-        entry.rooms.retain(|room| !rooms.contains(room));
+        let mut left = Vec::from_iter(rooms);
+        left.sort_unstable();
+        entry
+            .rooms
+            .retain(|room| left.binary_search(&room).is_err());
         if let Some(namespace) = self.namespaces.get_mut(&entry.socket.namespace) {
             for room in rooms {
                 namespace.drop_member(room, id);
@@ -166,7 +211,7 @@ impl Index {
     }
 
     /// Calls `deliver` once for each recipient of the event on this node.
-    pub(crate) fn each_target(&self, event: &Event, mut deliver: impl FnMut(&Arc<LocalSocket>)) {
+    pub(crate) fn each_target(&self, event: &Event, mut deliver: impl FnMut(Recipient<'_>)) {
         let Some(namespace) = self.namespaces.get(&event.namespace) else {
             return;
         };
@@ -180,50 +225,40 @@ impl Index {
                 own.as_ref() == Some(id) || members.is_some_and(|members| members.contains_key(id))
             })
         };
+        let mut visit = |id: &SocketId, member: &Member, rooms: OwnRooms<'_>| {
+            if !excepted(id) {
+                let socket = &member.socket;
+                deliver(Recipient {
+                    socket,
+                    event,
+                    rooms,
+                });
+            }
+        };
         match event.rooms.as_slice() {
             [] => {
-                for (id, socket) in &namespace.everyone {
-                    if !excepted(id) {
-                        deliver(socket);
-                    }
+                for (id, member) in &namespace.everyone {
+                    visit(id, member, OwnRooms::All);
                 }
             }
-            [room] => {
-                for (id, socket) in self.members(namespace, room) {
-                    if !excepted(id) {
-                        deliver(socket);
-                    }
+            [room] if MetaView::is_cacheable(room) => {
+                for (id, member) in namespace.rooms.get(room).into_iter().flatten() {
+                    visit(id, member, OwnRooms::One(room, &member.sender));
                 }
             }
             rooms => {
-                let union: BTreeMap<_, _> = rooms
-                    .iter()
-                    .flat_map(|room| self.members(namespace, room))
-                    .collect();
-                for (id, socket) in union {
-                    if !excepted(id) {
-                        deliver(socket);
-                    }
+                // Only the target rooms are read, however many other rooms a recipient is in.
+                let memberships = rooms.iter().flat_map(|room| {
+                    let members = self.members(namespace, room);
+                    members.map(move |(id, member)| (*id, member, room))
+                });
+                let mut memberships: Vec<Membership<'_>> = memberships.collect();
+                memberships.sort_by_key(|(id, ..)| *id);
+                for own in memberships.chunk_by(|one, next| one.0 == next.0) {
+                    let (id, member, _) = &own[0];
+                    visit(id, member, OwnRooms::Listed(own));
                 }
             }
-        }
-    }
-
-    /// Returns a function that gives a recipient's view of the event's metadata. Its cost does not
-    /// grow with the number of target rooms.
-    pub(crate) fn meta_views(&self, event: &Event) -> impl Fn(&LocalSocket) -> Option<MetaView> {
-        let targets = LazyCell::new(|| event.rooms.iter().collect::<HashSet<_>>());
-        move |socket| {
-            MetaView::of(socket, event, || {
-                let entry = self.sockets.get(&socket.id).into_iter();
-                let rooms = entry
-                    .flat_map(|entry| &entry.rooms)
-                    .chain([&socket.id_text]);
-                rooms
-                    .filter(|room| targets.contains(room))
-                    .cloned()
-                    .collect()
-            })
         }
     }
 
@@ -232,13 +267,13 @@ impl Index {
         &'a self,
         namespace: &'a Rooms,
         room: &str,
-    ) -> Box<dyn Iterator<Item = (&'a SocketId, &'a Arc<LocalSocket>)> + 'a> {
+    ) -> Box<dyn Iterator<Item = (&'a SocketId, &'a Member)> + 'a> {
         let own = SocketId::parse(room).and_then(|id| namespace.everyone.get_key_value(&id));
         match (namespace.rooms.get(room), own) {
             (Some(members), None) => Box::new(members.iter()),
-            (Some(members), Some((id, socket))) => {
+            (Some(members), Some((id, member))) => {
                 let others = members.iter().filter(move |(other, _)| *other != id);
-                Box::new(std::iter::once((id, socket)).chain(others))
+                Box::new(std::iter::once((id, member)).chain(others))
             }
             (None, own) => Box::new(own.into_iter()),
         }
@@ -277,8 +312,8 @@ mod tests {
 
     fn targets(index: &Index, rooms: &[&str], except: &[&str]) -> Vec<u8> {
         let mut targets = Vec::new();
-        index.each_target(&event(Position::ZERO, rooms, except), |socket| {
-            targets.push(socket.id.0[0]);
+        index.each_target(&event(Position::ZERO, rooms, except), |recipient| {
+            targets.push(recipient.socket.id.0[0]);
         });
         targets
     }
@@ -354,6 +389,8 @@ mod tests {
         let index = index();
         let mut other = event(Position::ZERO, &[], &[]);
         other.namespace = "/other".into();
-        index.each_target(&other, |socket| panic!("{} heard it", socket.id));
+        index.each_target(&other, |recipient| {
+            panic!("{} heard it", recipient.socket.id)
+        });
     }
 }

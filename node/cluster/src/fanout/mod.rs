@@ -49,7 +49,7 @@ use crate::socket::queue_shares::QueueShare;
 use crate::socket::unlogged::{QueueMemory, Stamped, UnloggedClass};
 use crate::socket::{CatchUps, LocalSocket, PACKET_REQUEST};
 use expiries::Expiries;
-use index::Index;
+use index::{Index, Recipient};
 use requests::Requests;
 
 pub(crate) mod ack_memory;
@@ -198,7 +198,9 @@ impl<S: SocketHooks> Fanout<S> {
             extra += 1;
         }
         drop(write_scope);
-        (extra, began.elapsed())
+        let time = began.elapsed();
+        self.latency.busy.add(time);
+        (extra, time)
     }
 
     fn handle(&mut self, request: FanoutRequest) {
@@ -428,23 +430,27 @@ impl<S: SocketHooks> Fanout<S> {
         let epoch = self.replica.epoch();
         let mut encoded = Encoded::new(event, epoch, self.parser, &self.progress.payloads);
         let mut delivered = 0_u64;
-        let view_of = self.index.meta_views(event);
+        let began = Instant::now();
         let is_special = event.is_omitted() || imitates_library(event);
         let may_be_skipped = LazyCell::new(|| event.request.is_none() && may_exceed_parser(event));
-        self.index.each_target(event, |socket| match is_special {
-            // The catch-up decides for each socket.
-            _ if socket.has_strict_parser() && *may_be_skipped => socket.miss(event.position),
-            true if event.is_omitted() => socket.miss(event.position),
-            true if socket.session.sid().is_eio3() => {}
-            false if socket.meta.is_none() => {
-                delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
-            }
-            _ => {
-                let meta = view_of(socket);
-                delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
-            }
-        });
+        self.index.each_target(
+            event,
+            |recipient @ Recipient { socket, .. }| match is_special {
+                // The catch-up decides for each socket.
+                _ if socket.has_strict_parser() && *may_be_skipped => socket.miss(event.position),
+                true if event.is_omitted() => socket.miss(event.position),
+                true if socket.session.sid().is_eio3() => {}
+                false if socket.meta.is_none() => {
+                    delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
+                }
+                _ => {
+                    let meta = recipient.view();
+                    delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
+                }
+            },
+        );
         self.deliveries.increment(delivered);
+        self.latency.scanned(began, delivered);
         self.latency
             .delivered(offset(epoch, event.position), event, delivered);
     }
@@ -452,28 +458,30 @@ impl<S: SocketHooks> Fanout<S> {
     fn emit(&mut self, event: Arc<Event>, class: UnloggedClass) {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
-        let view_of = self.index.meta_views(&event);
+        let began = Instant::now();
         let is_imitation = imitates_library(&event);
-        self.index.each_target(&event, |socket| {
-            if is_imitation && socket.session.sid().is_eio3() {
-                return;
-            }
-            if let Some(view) = view_of(socket) {
-                stamped.view = view;
-            }
-            match class {
-                // The socket counts its own drops, because it may buffer the event instead.
-                UnloggedClass::Transient => {
-                    delivered += u64::from(socket.deliver_transient(&mut stamped))
+        self.index
+            .each_target(&event, |recipient @ Recipient { socket, .. }| {
+                if is_imitation && socket.session.sid().is_eio3() {
+                    return;
                 }
-                UnloggedClass::Volatile | UnloggedClass::Local => {
-                    let written = socket.deliver_volatile(&mut stamped);
-                    delivered += u64::from(written);
-                    dropped += u64::from(!written);
+                if let Some(view) = recipient.view() {
+                    stamped.view = view;
                 }
-            }
-        });
+                match class {
+                    // The socket counts its own drops, because it may buffer the event instead.
+                    UnloggedClass::Transient => {
+                        delivered += u64::from(socket.deliver_transient(&mut stamped))
+                    }
+                    UnloggedClass::Volatile | UnloggedClass::Local => {
+                        let written = socket.deliver_volatile(&mut stamped);
+                        delivered += u64::from(written);
+                        dropped += u64::from(!written);
+                    }
+                }
+            });
         self.deliveries.increment(delivered);
+        self.latency.scanned(began, delivered + dropped);
         if dropped > 0 {
             class.count_dropped(dropped);
         }

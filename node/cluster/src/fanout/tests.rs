@@ -3,6 +3,7 @@
 mod ack_requests;
 mod costs;
 mod incarnations;
+mod senders;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -63,7 +64,7 @@ fn fanout() -> Fanout<Noted> {
         arriving: Vec::new(),
         deliveries: roomcast_platform::metrics::deliveries(),
         live: roomcast_platform::metrics::sockets(),
-        latency: FanoutLatency::new(&roomcast_platform::memory::Memory::unlimited()),
+        latency: FanoutLatency::new(0, &roomcast_platform::memory::Memory::unlimited()),
     }
 }
 
@@ -154,7 +155,15 @@ fn entry(fanout: &mut Fanout<Noted>, index: u64, effects: Vec<Effect>) {
 
 /// Socket `n`, live in room `r` since entry `n`; its CONNECT was read.
 fn attached(fanout: &mut Fanout<Noted>, n: u8) -> (SessionHandle, Arc<LocalSocket>) {
-    let (session, mut attached) = connecting(fanout, n);
+    attached_as(fanout, n, |_| {})
+}
+
+fn attached_as(
+    fanout: &mut Fanout<Noted>,
+    n: u8,
+    change: impl FnOnce(&mut Attach),
+) -> (SessionHandle, Arc<LocalSocket>) {
+    let (session, mut attached) = connecting_as(fanout, n, change);
     let index = u64::from(n);
     entry(
         fanout,

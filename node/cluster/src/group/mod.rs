@@ -183,7 +183,7 @@ impl Group {
             arriving: Vec::new(),
             deliveries: roomcast_platform::metrics::deliveries(),
             live: roomcast_platform::metrics::sockets(),
-            latency: FanoutLatency::new(&setup.consensus.peers().memory),
+            latency: FanoutLatency::new(id, &setup.consensus.peers().memory),
         };
         edge::spawn(fanout.run(applied, inbox_receiver));
         replica.listen();
@@ -266,7 +266,17 @@ impl Group {
 
     /// The features that all nodes are known to support.
     pub fn features(&self) -> roomcast_state::Features {
-        self.with_state(LocalState::features)
+        self.replica.header().features
+    }
+
+    /// Reads the cluster settings without waiting for apply.
+    pub fn with_settings<T>(&self, read: impl FnOnce(&roomcast_state::Settings) -> T) -> T {
+        read(&self.replica.header().settings)
+    }
+
+    /// Returns why a namespace accepts no operations, without waiting for apply.
+    pub fn fence(&self, namespace: &str) -> Option<roomcast_state::Fence> {
+        self.replica.header().fences.of(namespace)
     }
 
     /// The approximate memory of the updates that this node retains for thin gateways.
@@ -287,7 +297,7 @@ impl Group {
     /// The maximum size of an event, including attachments, from the cluster settings.
     #[must_use]
     pub fn event_bytes_max(&self) -> usize {
-        self.with_state(|state| state.settings().event_bytes_max as usize)
+        self.with_settings(|settings| settings.event_bytes_max as usize)
     }
 
     /// Which node last changed each cluster setting.

@@ -1,8 +1,10 @@
-//! Tracks the longest time for which one entry has locked a group's state.
+//! Tracks the longest time for which one entry has locked a group's state, and the total time of a
+//! group's serial stages.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use roomcast_types::ids::GroupId;
 
 /// A maximum is reported for at least this long, so that a scrape cannot miss it.
 const PERIOD: Duration = Duration::from_secs(60);
@@ -40,6 +42,24 @@ impl ApplyTime {
             periods.began = now;
         }
         periods.current.max(periods.previous)
+    }
+}
+
+/// The time for which a stage has worked that runs on one core at a time.
+#[derive(Debug)]
+pub(crate) struct BusyTime(metrics::Counter);
+
+impl BusyTime {
+    pub(crate) fn new(group: GroupId, stage: &'static str) -> Self {
+        Self(roomcast_platform::metrics::stage_busy(
+            group.to_string(),
+            stage,
+        ))
+    }
+
+    pub(crate) fn add(&self, time: Duration) {
+        // Rounding to the nearest microsecond keeps the sum of many short times unbiased.
+        self.0.increment((time.as_nanos() as u64 + 500) / 1000);
     }
 }
 

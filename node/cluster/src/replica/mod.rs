@@ -4,6 +4,7 @@
 //! gateway receives the effects from another replica, and passes them on in the same way.
 //!
 //! - `whole`: access to the whole state, which a thin gateway cannot obtain.
+//! - `header`: the settings, features and fences, for reads that do not wait for apply.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
 //! - `copy_memory`: bounds the sessions that a thin gateway holds.
@@ -17,6 +18,7 @@
 
 pub(crate) mod apply_time;
 mod copy_memory;
+mod header;
 pub(crate) mod history;
 mod idle_streams;
 mod losses;
@@ -34,7 +36,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockReadGuard};
 use roomcast_platform::memory::{Memory, Reservation};
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::{edge, probe};
@@ -52,8 +54,9 @@ use roomcast_types::limits;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
 
-use apply_time::ApplyTime;
+use apply_time::{ApplyTime, BusyTime};
 use copy_memory::{CopyMemory, NoMemory};
+use header::HeaderCopy;
 use idle_streams::IdleStreams;
 use losses::Losses;
 use setting_changes::Changes;
@@ -118,6 +121,8 @@ pub struct Replica {
     holding: Holding,
     /// Every socket can reach the replica, so its large types are opaque to the compiler.
     state: Opaque<RwLock<LocalState>>,
+    /// Lock it after the state, never before.
+    header: Opaque<RwLock<HeaderCopy>>,
     pub(crate) updates: Opaque<Updates>,
     /// Lock it after the state, never before.
     pub(crate) idle_streams: Opaque<parking_lot::Mutex<IdleStreams>>,
@@ -152,6 +157,7 @@ pub struct Replica {
     applied: watch::Sender<u64>,
     ticked: Notify,
     apply_time: ApplyTime,
+    busy: BusyTime,
 }
 
 impl std::fmt::Debug for Replica {
@@ -168,6 +174,7 @@ impl Replica {
             group,
             holding: Holding::Member,
             state: Opaque::new(RwLock::default()),
+            header: Opaque::new(RwLock::new(HeaderCopy::of(&LocalState::default()))),
             updates: Opaque::new(Updates::default()),
             idle_streams: Opaque::new(parking_lot::Mutex::default()),
             epoch: AtomicU64::new(0),
@@ -188,6 +195,7 @@ impl Replica {
             applied: watch::Sender::new(0),
             ticked: Notify::new(),
             apply_time: ApplyTime::new(),
+            busy: BusyTime::new(group, "apply"),
         }
     }
 
@@ -334,6 +342,17 @@ impl Replica {
         at(&self.state.read())
     }
 
+    /// Reads the settings, features and fences. The caller must not read the state meanwhile.
+    pub(crate) fn header(&self) -> RwLockReadGuard<'_, HeaderCopy> {
+        self.header.read()
+    }
+
+    /// The caller holds the state's write lock.
+    fn copy_header(&self, state: &LocalState) {
+        let header = HeaderCopy::of(state);
+        *self.header.write() = header;
+    }
+
     /// The Raft log's epoch; 0 before bootstrap.
     #[must_use]
     pub fn epoch(&self) -> u64 {
@@ -348,8 +367,8 @@ impl Replica {
     }
 
     fn apply_one(&self, committed: &Committed) -> AppliedEntry {
-        let mut state = self.state.write();
-        let state = state.whole_mut().expect(ONLY_EFFECTS);
+        let mut local = self.state.write();
+        let state = local.whole_mut().expect(ONLY_EFFECTS);
         let is_checked = edge::is_simulated() && committed.index.is_multiple_of(ENTRIES_PER_CHECK);
         let before = is_checked.then(|| state.clone());
         match state.apply_entry(committed.index, &committed.command) {
@@ -373,6 +392,10 @@ impl Replica {
                     self.updates.applied(state, &entry);
                 }
                 self.idle_streams.lock().applied(state, &entry);
+                if entry.changes_header {
+                    self.copy_header(&local);
+                }
+                assert!(!is_checked || *self.header() == HeaderCopy::of(&local));
                 entry
             }
             Err(error) => {
@@ -417,6 +440,7 @@ impl StateMachine for Replica {
             let at = Instant::now();
             busy += at - began;
             self.apply_time.record(at - began);
+            self.busy.add(at - began);
             if entry.is_tick {
                 self.ticked.notify_waiters();
             }
@@ -472,7 +496,9 @@ impl StateMachine for Replica {
             // Under the lock, so that a task that this wakes reads the new settings.
             self.changes.restored(state.current_settings());
             self.idle_streams.lock().wake_all();
-            std::mem::replace(&mut *current, state.into())
+            let former = std::mem::replace(&mut *current, state.into());
+            self.copy_header(&current);
+            former
         };
         // Freeing a large state is slow too, and must not hold the state's lock.
         drop(edge::spawn_blocking(move || drop((former, updates, turn))));
@@ -522,6 +548,7 @@ impl StateMachine for Replica {
             self.epoch
                 .store(state.epoch().unwrap_or(0), Ordering::Release);
             if let Some(origins) = origins {
+                self.copy_header(&state);
                 self.changes.given(state.settings(), &origins);
             }
             if is_start {
@@ -532,7 +559,9 @@ impl StateMachine for Replica {
             }
             (entries, before, state.position().index)
         };
-        self.apply_time.record(at.elapsed());
+        let time = at.elapsed();
+        self.apply_time.record(time);
+        self.busy.add(time);
         self.applied.send_replace(index);
         let mut reported = before;
         if is_start {

@@ -1,6 +1,7 @@
 //! A socket that this node owns, and the methods through which the fan-out delivers to it.
 
 use std::fmt;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -39,6 +40,8 @@ pub struct LocalSocket {
     pub resumable: bool,
     /// Set if its events carry metadata.
     pub meta: Option<Box<SenderAccess>>,
+    /// Changes whenever `meta` does. It is stored here, so that a delivery need not load `meta`.
+    pub(super) sender_version: AtomicU32,
     /// The packet encoding that the client uses.
     pub parser: Parser,
     /// The generation under which this node owns the session.
@@ -111,6 +114,7 @@ impl LocalSocket {
             recoverable: info.recoverable,
             resumable: info.resumable,
             meta: info.meta,
+            sender_version: AtomicU32::new(0),
             parser: info.parser,
             generation: info.generation,
             owner: info.owner,
@@ -148,7 +152,10 @@ impl LocalSocket {
             return self.hold_or_replay(delivery, position, request, || frames(ack_id));
         }
         let frames = frames(ack_id);
-        let pushed = self.session.try_push(&frames);
+        let pushed = match request {
+            None => self.session.try_push_event(&frames),
+            Some(_) => self.session.try_push(&frames),
+        };
         if pushed == Err(PushError::Full) {
             self.fall_behind(delivery);
             return self.hold_or_replay(delivery, position, request, || frames);
@@ -268,7 +275,7 @@ impl LocalSocket {
             return false;
         }
         let frames = event.frames_for(self, self.unlogged_position(delivery));
-        self.session.try_push(&frames).is_ok()
+        self.session.try_push_event(&frames).is_ok()
     }
 
     /// Queues a transient event like any other frame. During a catch-up the event is buffered,
@@ -353,7 +360,9 @@ impl LocalSocket {
 
     /// Pushes a transient event, or drops it if the outbox is full. It is never replayed.
     pub(super) fn push_transient(&self, event: &mut Stamped, delivered: Position) -> bool {
-        let pushed = self.session.try_push(&event.frames_for(self, delivered));
+        let pushed = self
+            .session
+            .try_push_event(&event.frames_for(self, delivered));
         if pushed == Err(PushError::Full) {
             UnloggedClass::Transient.count_dropped(1);
         }

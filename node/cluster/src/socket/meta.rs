@@ -15,6 +15,7 @@
 //! feature level. For an event that bypasses the Raft log, and for a backend's packet, the
 //! receiver's node reads its own clock.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -63,19 +64,16 @@ impl SenderAccess {
         self.by_policy.lock().clone()
     }
 
-    pub fn set_by_policy(&self, rooms: SenderRooms) {
-        *self.by_policy.lock() = rooms;
-    }
-
-    /// Must be called before a join with a room token is submitted.
-    pub fn expect_room_grants(&self) {
-        self.has_room_grants.store(true, Ordering::Release);
-    }
-
     fn allows(&self, socket: &LocalSocket, room: &str) -> bool {
+        self.by_policy_alone(socket, room)
+            .unwrap_or_else(|| self.by_room_token(socket, room))
+    }
+
+    /// Returns `None` if the result depends on the session's room tokens.
+    fn by_policy_alone(&self, socket: &LocalSocket, room: &str) -> Option<bool> {
         let by_policy = self.by_policy.lock();
         if room == &*socket.id_text {
-            return by_policy.private;
+            return Some(by_policy.private);
         }
         if by_policy
             .rooms
@@ -86,18 +84,45 @@ impl SenderAccess {
                 .iter()
                 .any(|prefix| room.starts_with(prefix))
         {
-            return true;
+            return Some(true);
         }
-        drop(by_policy);
-        self.has_room_grants.load(Ordering::Acquire)
-            && self.replica.with_state(|state| {
-                let session = state.own_session(&socket.id);
-                let grant = session.and_then(|of| of.room_grant(room, unix_time().as_secs()));
-                grant
-                    .is_some_and(|of| Rights::parse_known(&of.permissions).contains(Rights::SENDER))
-            })
+        (!self.has_room_grants.load(Ordering::Acquire)).then_some(false)
+    }
+
+    fn by_room_token(&self, socket: &LocalSocket, room: &str) -> bool {
+        self.replica.with_state(|state| {
+            let session = state.own_session(&socket.id);
+            let grant = session.and_then(|of| of.room_grant(room, unix_time().as_secs()));
+            grant.is_some_and(|of| Rights::parse_known(&of.permissions).contains(Rights::SENDER))
+        })
     }
 }
+
+impl LocalSocket {
+    /// Sets the rooms in which the policy lets a socket with metadata see senders.
+    #[doc(hidden)]
+    pub fn set_sender_rooms(&self, rooms: impl FnOnce() -> SenderRooms) {
+        if let Some(access) = &self.meta {
+            *access.by_policy.lock() = rooms();
+            self.sender_version.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// Must be called before a join with a room token is submitted.
+    #[doc(hidden)]
+    pub fn expect_room_grants(&self) {
+        if let Some(access) = &self.meta {
+            access.has_room_grants.store(true, Ordering::Release);
+            self.sender_version.fetch_add(1, Ordering::Release);
+        }
+    }
+}
+
+/// Whether one socket sees senders in one room, with the socket's `sender_version` at the time of
+/// that decision. It is stored with the membership. The lists of a [`SenderAccess`] would cost
+/// several cache misses for each delivery.
+#[derive(Debug, Default)]
+pub(crate) struct SenderCache(Cell<Option<(u32, bool)>>);
 
 /// The part of the metadata that depends on the receiver. Receivers with equal views share a frame.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,6 +162,30 @@ impl MetaView {
             rooms,
             shows_sender,
         })
+    }
+
+    /// Like [`Self::of`] for an event with one target room, for which [`Self::is_cacheable`] holds.
+    /// `cache` must belong to the socket's membership in that room.
+    pub(crate) fn cached(socket: &LocalSocket, room: &str, cache: &SenderCache) -> Option<Self> {
+        let access = socket.meta.as_ref()?;
+        let version = socket.sender_version.load(Ordering::Acquire);
+        let shows_sender = match cache.0.get() {
+            Some((decided_at, shows_sender)) if decided_at == version => shows_sender,
+            _ => {
+                let decided = access.by_policy_alone(socket, room);
+                cache.0.set(decided.map(|shows| (version, shows)));
+                decided.unwrap_or_else(|| access.by_room_token(socket, room))
+            }
+        };
+        Some(Self {
+            rooms: None,
+            shows_sender,
+        })
+    }
+
+    /// Whether a room has only members that have joined it, and the same name for all of them.
+    pub(crate) fn is_cacheable(room: &str) -> bool {
+        !room.starts_with(BACKEND_ROOM_PREFIX) && SocketId::parse(room).is_none()
     }
 
     /// Whether the receiver sees who has published the event.

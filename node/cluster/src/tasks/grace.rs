@@ -107,7 +107,7 @@ pub(crate) async fn confirm(local: &LocalGroups) -> Result<GraceSummary, String>
 
 /// Returns a group whose period has yet to begin. A change reaches the groups one after another.
 fn lagging_group(local: &LocalGroups) -> Option<GroupId> {
-    let settings = |group: &Group| group.with_state(|state| state.settings().clone());
+    let settings = |group: &Group| group.with_settings(|settings| settings.clone());
     let first = settings(&local.groups[0]);
     let lags = |group: &&Arc<Group>| first.retains_less_than(&settings(group));
     local.groups.iter().find(lags).map(|group| group.id)

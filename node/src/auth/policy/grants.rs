@@ -1,6 +1,5 @@
 //! What one client may do: the rules of its namespace, with its claims substituted.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use roomcast_proto::peer::SenderRooms;
@@ -30,9 +29,9 @@ pub struct TooMany;
 /// plus the rights in the token's `rooms` claim.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Grants {
-    rooms: BTreeMap<String, Grant>,
+    rooms: Table,
     /// Grants by prefix of the room name.
-    prefixes: BTreeMap<String, Grant>,
+    prefixes: Table,
     /// The grant for the private rooms of sockets.
     sockets: Grant,
     /// Describes the values that yield no room.
@@ -64,6 +63,63 @@ impl Grant {
             self.limits.extend(limits.cloned());
         }
     }
+
+    fn of(rights: Rights, limits: Option<&Arc<EventLimits>>) -> Self {
+        let mut grant = Self::default();
+        grant.add(rights, limits);
+        grant
+    }
+
+    fn absorb(&mut self, other: &mut Self) {
+        self.rights = self.rights.and(other.rights);
+        self.has_value |= other.has_value;
+        self.publishes_anything |= other.publishes_anything;
+        self.limits.append(&mut other.limits);
+        self.forbids_volatile |= other.forbids_volatile;
+    }
+}
+
+/// Grants, sorted by name. A tree would need about 600 bytes for its first entry.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct Table(Arc<Vec<(String, Grant)>>);
+
+impl Table {
+    /// Adds grants, and merges those with the same name.
+    fn extend(&mut self, added: Vec<(String, Grant)>) {
+        let entries = Arc::make_mut(&mut self.0);
+        entries.reserve_exact(added.len());
+        entries.extend(added);
+        entries.sort_by(|(one, _), (other, _)| one.cmp(other));
+        entries.dedup_by(|(later_name, later), (name, grant)| {
+            let is_same = later_name == name;
+            if is_same {
+                grant.absorb(later);
+            }
+            is_same
+        });
+        entries.shrink_to_fit();
+    }
+
+    fn get(&self, wanted: &str) -> Option<&Grant> {
+        let index = self.0.binary_search_by_key(&wanted, |(name, _)| name);
+        index.ok().map(|index| &self.0[index].1)
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &(String, Grant)> {
+        self.0.iter()
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.iter().map(|(name, _)| name)
+    }
+
+    /// Uses the memory of `recent` if it is equal, and otherwise becomes the recent table.
+    fn share(&mut self, recent: &mut Self) {
+        match self == recent {
+            true => self.clone_from(recent),
+            false => recent.clone_from(self),
+        }
+    }
 }
 
 impl Grants {
@@ -77,13 +133,20 @@ impl Grants {
 
     /// The memory that grows with the values of the claims.
     pub(crate) fn bytes(&self) -> usize {
-        // The nodes of a map are at least half full.
+        // Allocations are rounded up, and a grant can have a list of limits.
         let entry_bytes = 2 * size_of::<(String, Grant)>();
-        let names = self.rooms.keys().chain(self.prefixes.keys());
+        let names = self.rooms.names().chain(self.prefixes.names());
         names
             .chain(&self.ignored)
             .map(|name| entry_bytes + name.len())
             .sum()
+    }
+
+    /// Shares the tables that are equal to those of the previous client, for which `recent` was
+    /// passed. Most clients differ only in a few rooms with their own names.
+    pub(crate) fn share(&mut self, recent: &mut Self) {
+        self.rooms.share(&mut recent.rooms);
+        self.prefixes.share(&mut recent.prefixes);
     }
 
     /// Applies `rules` to a client. `all` has every rule of the namespace.
@@ -96,20 +159,18 @@ impl Grants {
             grants.add(rule, all, claims)?;
         }
         let own = claims.find(ROOMS_CLAIM).unwrap_or_default();
+        let mut added = Vec::new();
         for (name, words) in own.as_object().into_iter().flatten() {
-            if grants.len() >= limits::GRANTED_ROOMS_MAX {
-                return Err(TooMany);
-            }
             let rights = Rights::parse_known(words.as_str().unwrap_or_default());
             let is_limited = rights.contains(Rights::PUBLISH) && grants.forbids_volatile(name);
             let limits = is_limited.then(|| Arc::new(EventLimits::only_stored()));
-            grants
-                .rooms
-                .entry(name.clone())
-                .or_default()
-                .add(rights, limits.as_ref());
+            added.push((name.clone(), Grant::of(rights, limits.as_ref())));
         }
-        Ok(grants)
+        grants.rooms.extend(added);
+        match grants.len() <= limits::GRANTED_ROOMS_MAX {
+            true => Ok(grants),
+            false => Err(TooMany),
+        }
     }
 
     /// Adds a rule, regardless of its conditions.
@@ -124,10 +185,7 @@ impl Grants {
             return Ok(());
         };
         let names_max = limits::GRANTED_ROOMS_MAX.saturating_sub(self.len());
-        let map = match is_prefix {
-            true => &mut self.prefixes,
-            false => &mut self.rooms,
-        };
+        let mut added = Vec::new();
         for expansion in expand(parts, claims, names_max).ok_or(TooMany)? {
             if let Err(what) = Reading::new(&expansion, *is_prefix).check(all) {
                 let note = format!("line {} ignores {what}", rule.line);
@@ -136,9 +194,15 @@ impl Grants {
                 }
                 continue;
             }
-            let grant = map.entry(expansion.name).or_default();
-            grant.has_value |= !expansion.values.is_empty();
-            grant.add(rule.rights, rule.limits.as_ref());
+            let grant = Grant {
+                has_value: !expansion.values.is_empty(),
+                ..Grant::of(rule.rights, rule.limits.as_ref())
+            };
+            added.push((expansion.name, grant));
+        }
+        match is_prefix {
+            true => self.prefixes.extend(added),
+            false => self.rooms.extend(added),
         }
         Ok(())
     }
@@ -149,7 +213,7 @@ impl Grants {
     }
 
     fn len(&self) -> usize {
-        self.rooms.len() + self.prefixes.len()
+        self.rooms.0.len() + self.prefixes.0.len()
     }
 
     fn matching(&self, room: Room<'_>) -> impl Iterator<Item = &Grant> {
@@ -162,7 +226,7 @@ impl Grants {
                 return false;
             };
             // Under `{org}-*`, a UUID's first eight digits must not open the UUID's rooms.
-            name.starts_with(*prefix) && !(grant.has_value && splits_uuid(name, prefix.len()))
+            name.starts_with(prefix) && !(grant.has_value && splits_uuid(name, prefix.len()))
         });
         exact.into_iter().chain(prefixes.map(|(_, grant)| grant))
     }
@@ -238,8 +302,8 @@ impl Grants {
 
     /// Returns the sorted names and prefixes of the rooms in which the client has `wanted`.
     fn allowing(&self, wanted: Rights) -> (Vec<String>, Vec<String>) {
-        let of = |map: &BTreeMap<String, Grant>| {
-            let rooms = map.iter().filter(|(_, grant)| grant.rights.allow(wanted));
+        let of = |table: &Table| {
+            let rooms = table.iter().filter(|(_, grant)| grant.rights.allow(wanted));
             rooms.map(|(room, _)| room.clone()).collect()
         };
         (of(&self.rooms), of(&self.prefixes))
@@ -248,7 +312,7 @@ impl Grants {
     /// Returns the client's rights for display, one entry per room or prefix. The entry of a room
     /// combines all rules that match it.
     pub fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
-        let rooms = self.rooms.keys();
+        let rooms = self.rooms.names();
         let rooms = rooms.map(|room| (room.clone(), self.rights(room)));
         let prefixes = self.prefixes.iter();
         let prefixes = prefixes.map(|(room, grant)| (format!("{room}*"), grant.rights));
@@ -256,5 +320,29 @@ impl Grants {
         rooms
             .chain(prefixes)
             .chain(sockets.map(|rights| (SOCKET_PATTERN.to_owned(), rights)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::auth::policy::Permissions;
+
+    #[test]
+    fn clients_share_equal_tables_and_keep_their_own_rights() {
+        let file = "[\"/\"]\n\"chat:*\" = \"join\"\n\"user:{sub}\" = \"joined\"";
+        let (permissions, mut recent) = (Permissions::parse(file).unwrap(), Grants::default());
+        let [ada, bob] = ["ada", "bob"].map(|name| {
+            let claims = Claims::new(json!({ "sub": name }).as_object().unwrap().clone());
+            let own = permissions.grants("/", Some(&claims)).unwrap().unwrap();
+            let mut shared = own.clone();
+            shared.share(&mut recent);
+            assert_eq!(shared, own);
+            shared
+        });
+        assert!(Arc::ptr_eq(&ada.prefixes.0, &bob.prefixes.0));
+        assert_eq!(Vec::from_iter(bob.joined()), ["user:bob"]);
     }
 }

@@ -221,7 +221,7 @@ impl Connecting {
     pub(crate) async fn run(self, auth: Option<Bytes>, auth_memory: Option<Reservation>) {
         // Clients retry throughout a split, which must cost neither a handler call nor a log entry.
         // A rejection is final, so only the log decides that a namespace is closed.
-        let fence = self.group().with_state(|it| it.fence(&self.namespace));
+        let fence = self.group().fence(&self.namespace);
         if let Some(fence) = fence.filter(|fence| *fence != Fence::Closed) {
             metrics::connects(fence.code()).increment(1);
             return self.fail(&AttachError::Fenced(fence), None);
@@ -342,7 +342,7 @@ impl Connecting {
             None => seen.is_some_and(is_own_subscriber),
         };
         self.group()
-            .with_state(|state| decision.check(state.settings(), is_subscriber))
+            .with_settings(|settings| decision.check(settings, is_subscriber))
     }
 
     /// Returns the rooms of the resumed session that the client's new rights may remove. From
@@ -669,20 +669,20 @@ impl Connecting {
             (Attached::Socket { socket, recovered }, group) => Ok((socket, group, recovered)),
             (Attached::Failed(failure), _) => Err(failure.into()),
             (Attached::Refused(Refusal::NamespacesFull), group) => {
-                let limit = group.with_state(|state| state.settings().namespaces_max);
+                let limit = group.with_settings(|settings| settings.namespaces_max);
                 Err(AttachError::NamespacesFull(limit))
             }
             (Attached::Refused(Refusal::SubscribersFull), group) => {
-                let limit = group.with_state(|state| state.settings().subscribers_max);
+                let limit = group.with_settings(|settings| settings.subscribers_max);
                 Err(AttachError::SubscribersFull(limit))
             }
             (Attached::Refused(Refusal::TooManySessions), group) => {
-                let limit = group.with_state(|state| state.settings().sessions_per_identity_max);
+                let limit = group.with_settings(|settings| settings.sessions_per_identity_max);
                 Err(AttachError::TooManySessions(limit))
             }
             (Attached::Refused(Refusal::Overloaded), _) => Err(AttachError::MemoryFull),
             (Attached::Refused(Refusal::Limit), group) => {
-                let limit = group.with_state(|state| state.settings().rooms_per_socket_max);
+                let limit = group.with_settings(|settings| settings.rooms_per_socket_max);
                 Err(AttachError::TooManyRooms(limit))
             }
             (Attached::Refused(Refusal::Fenced(fence)), _) => Err(AttachError::Fenced(fence)),

@@ -45,10 +45,7 @@ impl Connecting {
 
     /// Reports that the handler could not decide. The client's own input may have caused that.
     pub(super) fn report_undecided(&self, claims: Option<&Claims>) {
-        let is_fenced = || {
-            self.group()
-                .with_state(|it| it.fence(&self.namespace).is_some())
-        };
+        let is_fenced = || self.group().fence(&self.namespace).is_some();
         if !self.handler.is_expected(&self.namespace) || is_fenced() {
             return;
         }

@@ -265,7 +265,7 @@ impl Follow {
             // The log was rolled back, so the cursor may name a discarded position.
             return Err(OperationError::Unavailable);
         }
-        let fence = self.group.with_state(|it| it.fence(&self.namespace));
+        let fence = self.group.fence(&self.namespace);
         if fence.is_some_and(|fence| fence != Fence::Closed) {
             // The namespace's new cell would not know the offsets of later markers.
             return Err(OperationError::Unavailable);

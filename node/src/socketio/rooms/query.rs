@@ -128,6 +128,6 @@ impl Io {
     /// Returns the maximum length of a room name, in bytes.
     pub(crate) fn room_name_bytes_max(&self) -> usize {
         self.group()
-            .with_state(|state| state.settings().room_name_bytes_max as usize)
+            .with_settings(|settings| settings.room_name_bytes_max as usize)
     }
 }

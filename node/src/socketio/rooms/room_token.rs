@@ -37,9 +37,7 @@ impl Socket {
         if let Some(key) = &grant.token {
             self.check_not_revoked(key).await?;
         }
-        if let Some(access) = &self.local.meta {
-            access.expect_room_grants();
-        }
+        self.local.expect_room_grants();
         let rights = Rights::parse_known(&grant.permissions);
         let join = Join {
             socket: Some(socket_ref(&self.local)),

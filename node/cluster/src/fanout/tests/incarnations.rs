@@ -63,7 +63,7 @@ impl World {
             arriving: Vec::new(),
             deliveries: roomcast_platform::metrics::deliveries(),
             live: roomcast_platform::metrics::sockets(),
-            latency: FanoutLatency::new(&roomcast_platform::memory::Memory::unlimited()),
+            latency: FanoutLatency::new(0, &roomcast_platform::memory::Memory::unlimited()),
         };
         let mut world = Self {
             entropy: Entropy::from_seed(7),

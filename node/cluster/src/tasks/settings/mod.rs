@@ -302,7 +302,7 @@ fn awaits_grace(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
     let mut change = Settings::default();
     key.copy(&mut change, own);
     let would_lose = |group: &Arc<Group>| {
-        let present = group.with_state(|state| state.settings().clone());
+        let present = group.with_settings(|settings| settings.clone());
         !group.features().has(Feature::Grace)
             && present.clone().with(&change).retains_less_than(&present)
     };

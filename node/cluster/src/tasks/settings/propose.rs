@@ -110,7 +110,7 @@ fn partial(keys: impl Iterator<Item = &'static Setting>, from: &Settings) -> Opt
 }
 
 pub(super) fn in_force(group: &Group) -> Settings {
-    group.with_state(|state| state.settings().to_command())
+    group.with_settings(|settings| settings.to_command())
 }
 
 /// Waits until the group is bootstrapped and this node holds its lease there.

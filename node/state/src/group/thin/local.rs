@@ -11,7 +11,7 @@ use super::update::EntryEffects;
 use crate::access::AccessControl;
 use crate::effects::Effect;
 use crate::features::Features;
-use crate::fences::Fence;
+use crate::fences::{Fence, Fences};
 use crate::group::GroupState;
 use crate::group_settings::GroupSettings;
 use crate::log::{GivenNode, LogHead};
@@ -204,6 +204,12 @@ impl LocalState {
     #[must_use]
     pub fn fence(&self, namespace: &str) -> Option<Fence> {
         self.state.access.fences().of(namespace)
+    }
+
+    /// Returns the fences of all namespaces.
+    #[must_use]
+    pub fn fences(&self) -> &Fences {
+        self.state.access.fences()
     }
 
     /// Whether some namespace is leaving or arriving.

@@ -1,0 +1,26 @@
+//! A copy of the parts of the state that nearly every request reads, and that rarely change.
+//!
+//! Apply locks the state for a whole entry. With many cores, every thread that needed a setting
+//! would sleep on that lock.
+
+use roomcast_state::thin::LocalState;
+use roomcast_state::{Features, Fences, Settings};
+
+/// The settings, features and fences of a group. It is replaced while the state is locked, so it is
+/// never older than a state that its reader has seen.
+#[derive(Debug, PartialEq)]
+pub(crate) struct HeaderCopy {
+    pub(crate) settings: Settings,
+    pub(crate) features: Features,
+    pub(crate) fences: Fences,
+}
+
+impl HeaderCopy {
+    pub(super) fn of(state: &LocalState) -> Self {
+        Self {
+            settings: state.settings().clone(),
+            features: state.features(),
+            fences: state.fences().clone(),
+        }
+    }
+}
