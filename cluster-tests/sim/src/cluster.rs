@@ -384,6 +384,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
         Retention::Short => ("3s", "1s", "6s"),
     };
     let outbox_frames = setup.outbox_frames.to_string();
+    let write_interval = format!("{}ms", setup.write_interval_ms);
     let flags = [
         ("mode", "development"),
         ("client-addr", "0.0.0.0:3000"),
@@ -396,6 +397,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
         ("ping-timeout-ms", "10000"),
         ("http-idle-timeout", "20s"),
         ("outbox-frames-max", &outbox_frames),
+        ("write-interval", &write_interval),
     ];
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
     if setup.has_access {

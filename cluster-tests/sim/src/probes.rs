@@ -27,6 +27,8 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("snapshot installed during a replay", Call),
     ("socket fenced during its replay", Call),
     ("request waited at a gate", Call),
+    ("batches of several nodes in one append", Call),
+    ("write deferred by the write interval", Call),
     ("heartbeat in a call of its own", Call),
     ("heartbeat without a response", Call),
     ("room joined in the connect", Call),

@@ -65,6 +65,9 @@ impl Nodes {
         let memory_bytes = std::array::from_fn(|index| plan.memory_bytes(index));
         let mut spec = (reference.spec()).env("TOKIO_WORKER_THREADS", &plan.threads.to_string());
         spec.is_bound = true;
+        if plan.has_write_interval {
+            spec = spec.flag("--write-interval", "20ms");
+        }
         if let Some(count) = plan.retention_count {
             spec = spec.flag("--retention-count", &count.to_string());
         }

@@ -113,6 +113,8 @@ pub(super) struct Plan {
     /// If true, the state's limit does not protect the gateway.
     pub(super) has_large_members: bool,
     pub(super) threads: u64,
+    /// Every third seed sets `write_interval`.
+    pub(super) has_write_interval: bool,
     pub(super) entry: Entry,
     /// Replaces the reference deployment's `retention_count`.
     pub(super) retention_count: Option<u64>,
@@ -222,6 +224,7 @@ impl Plan {
             memory_mib: pick(rng, &[128, 128, 128, 192, 256, 256, 512]),
             has_large_members: false,
             threads: pick(rng, &[1, 2, 2, 4, 16]),
+            has_write_interval: seed % 3 == 2,
             entry: pick(rng, &entries),
             retention_count: rng.random_bool(0.25).then(|| log_uniform(rng, 10, 10_000)),
             sizes: Sizes::from_fn(|dimension| dimension.ordinary(rng)),
@@ -488,6 +491,9 @@ impl fmt::Display for Plan {
         )?;
         if self.has_large_members {
             write!(f, ", members with {} MiB", self.memory_bytes(0) >> 20)?;
+        }
+        if self.has_write_interval {
+            write!(f, ", a write interval")?;
         }
         if let Some(count) = self.retention_count {
             write!(f, ", retention_count {count}")?;

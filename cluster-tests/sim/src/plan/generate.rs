@@ -70,6 +70,8 @@ pub(crate) fn generate_damaged(seed: u64) -> Plan {
 fn generate_ample(seed: u64) -> Plan {
     let rng = &mut StdRng::seed_from_u64(seed ^ 0x706c_616e);
     let mut setup = setup(rng);
+    let interval_rng = &mut StdRng::seed_from_u64(seed ^ 0x7772_6974);
+    setup.write_interval_ms = of(interval_rng, &[0, 0, 0, 20, 250]);
     let span_ms = of(rng, &[10_000, 20_000, 30_000]);
     let mut steps = Vec::new();
     let faults = subset(rng, Fault::ALL, &[0, 1, 2, 3, 4, 6, 10]);
@@ -202,6 +204,7 @@ fn setup(rng: &mut StdRng) -> Setup {
         log_segment_bytes: of(rng, &[8 << 10, 32 << 10, 256 << 10]),
         log_cache_bytes: of(rng, &[0, 16 << 10, 1 << 20]),
         outbox_frames: of(rng, &[16, 16, 4096]),
+        write_interval_ms: 0,
         clients: rng.random_range(3..8),
         has_backend: false,
         has_size_limit: false,

@@ -52,6 +52,7 @@ pub(crate) struct Setup {
     pub(crate) log_segment_bytes: u64,
     pub(crate) log_cache_bytes: u64,
     pub(crate) outbox_frames: u64,
+    pub(crate) write_interval_ms: u64,
     pub(crate) clients: usize,
     /// Whether a backend uses rooms with retention rules. It needs feature level 9.
     pub(crate) has_backend: bool,
@@ -108,6 +109,7 @@ impl Default for Setup {
             log_segment_bytes: 64 << 10,
             log_cache_bytes: 1 << 20,
             outbox_frames: 64,
+            write_interval_ms: 0,
             clients: 4,
             has_backend: false,
             has_size_limit: false,
