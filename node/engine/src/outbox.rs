@@ -224,10 +224,15 @@ impl Outbox {
         }
         let was_paced = state.is_paced;
         let is_first = state.push(frames);
-        state.is_paced =
-            urgency == Urgency::Paced && self.pacer.is_some() && (is_first || was_paced);
+        // Frames that have waited for the write interval are no backlog, so they get their own room.
+        let mut lent_factor = 1;
+        if self.pacer.is_some() {
+            let may_wait = urgency == Urgency::Paced && (is_first || was_paced);
+            (state.is_paced, lent_factor) = (may_wait && state.is_short(self.limits), 2);
+        }
         if state.lent.is_some() {
-            let is_backlog = state.frames > LENT_FRAMES_MAX || state.bytes > LENT_BYTES_MAX;
+            let is_backlog = state.frames > lent_factor * LENT_FRAMES_MAX
+                || state.bytes > lent_factor * LENT_BYTES_MAX;
             if !is_backlog && state.is_low(self.limits) {
                 return Ok(is_first || was_paced && !state.is_paced);
             }
@@ -574,6 +579,12 @@ impl State {
 
     fn is_low(&self, limits: OutboxLimits) -> bool {
         self.bytes <= limits.bytes_max / 2 && self.frames <= limits.frames_max / 2
+    }
+
+    /// Whether the queue is short enough to wait for the write interval.
+    fn is_short(&self, limits: OutboxLimits) -> bool {
+        self.bytes < LENT_BYTES_MAX.min(limits.bytes_max / 4)
+            && self.frames < LENT_FRAMES_MAX.min(limits.frames_max / 4)
     }
 }
 

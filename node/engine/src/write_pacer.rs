@@ -3,7 +3,7 @@
 //! A write costs far more than a frame. Time is therefore divided into periods of one interval. A
 //! connection's first event in a period is written at once. Its later events wait for the end of
 //! the period, and share one write. Any other frame, such as an acknowledgement, is written at once
-//! together with the events before it. So is a backlog that is too large for a batch writer.
+//! together with the events before it. So is a queue that has reached 16 frames or 64 KiB.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;

@@ -77,14 +77,14 @@ async fn waiting_events_are_written_before_a_close() {
     expect(&mut rig, "b").await;
 }
 
-/// The fan-out drops a volatile event if the connection is not writable.
+/// The fan-out drops a volatile event if the connection is not writable. The session's task does
+/// not run during this burst.
 #[tokio::test(start_paused = true)]
 async fn the_wait_never_makes_a_socket_look_slow() {
     let mut rig = paced_rig().await;
     for _ in 0..500 {
         assert!(rig.session.is_writable());
         broadcast(&rig, "a");
-        tokio::task::yield_now().await;
     }
     for _ in 0..500 {
         expect(&mut rig, "a").await;
