@@ -425,9 +425,24 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }))
     }
 
-    /// Reads one page. Only this keeps an append below the maximum size of a peer message.
+    /// Reads one page for a follower. Only this keeps an append below the maximum size of a peer
+    /// message.
     async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
-        self.read_page(from, to).await
+        let page = self.read_page(from, to).await?;
+        // A sole voter that lost this entry in a crash would learn of it from its peers. It would
+        // then take its disk for an old copy, and start a new epoch.
+        let ends_sole_voter = |entry: &LogEntry| match &entry.content {
+            Content::Membership(membership) => {
+                let committed = self.log.marks().committed;
+                matches!(&membership.get_joint_config()[..], [old, _] if old.len() == 1)
+                    && committed.is_none_or(|committed| committed.index < entry.log_id.index)
+            }
+            _ => false,
+        };
+        if page.iter().any(ends_sole_voter) {
+            self.flushed().await;
+        }
+        Ok(page)
     }
 }
 

@@ -1,17 +1,19 @@
 //! Reads from the log store. Crash recovery is tested in [`roomcast_wal`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use openraft::RaftLogReader;
-use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
+use openraft::storage::{IOFlushed, RaftLogStorage, RaftLogStorageExt};
 use roomcast_wal::Wal;
 
 use crate::divergence::Divergence;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
 use crate::storage::log_store::LogStore;
-use crate::types::{Content, LeaderId, LogEntry, Vote, log_id};
+use crate::types::{Content, LeaderId, LogEntry, RaftMembership, Vote, log_id};
 
 fn open(dir: &std::path::Path) -> Wal {
     let fatal = Arc::new(|message: &str| panic!("{message}"));
@@ -78,6 +80,25 @@ async fn pages_end_at_their_byte_budget_and_never_before_one_entry() {
         pages.push(page.len());
     }
     assert_eq!(pages, [2, 1, 1]);
+}
+
+#[tokio::test]
+async fn a_sole_voter_stores_its_first_joint_membership_before_it_sends_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = open(dir.path());
+    let mut store = LogStore::new(wal.group(0), Arc::default());
+    let configs = vec![BTreeSet::from([1]), BTreeSet::from([1, 2, 3])];
+    let joint = Arc::new(RaftMembership::new_with_defaults(configs, []));
+    for index in 0..20 {
+        let entry = LogEntry {
+            log_id: log_id(1, index),
+            content: Content::Membership(Arc::clone(&joint)),
+        };
+        store.append([entry], IOFlushed::noop()).await.unwrap();
+        let page = store.limited_get_log_entries(index, index + 1).await;
+        assert_eq!(page.unwrap().len(), 1);
+        assert!(store.flushed().now_or_never().is_some());
+    }
 }
 
 /// A crash during a snapshot install leaves an uncommitted tail with a later term.
