@@ -112,7 +112,7 @@ impl GroupState {
     ) {
         let (session, features) = (&self.sessions[socket], self.log.features());
         let failures = match presents_pid(session, resume) {
-            true => self.failures_after_resume(session, (start, point)),
+            true => self.failures_after_resume(session, (start, point), resume.moved),
             false => None,
         };
         // Few sessions have removals, and the cursor needs several lookups.

@@ -32,6 +32,7 @@ impl GroupState {
         &self,
         session: &Session,
         (start, replayed): (Position, ReplayPoint),
+        is_moved: bool,
     ) -> Option<Box<DeliveryFailures>> {
         let previous = session.resumed_at;
         let has_made_no_progress = start < previous && self.log.has(Feature::Trials) && {
@@ -45,6 +46,10 @@ impl GroupState {
                 .any(|position| position < previous)
         };
         let mut failures = session.delivery_failures().cloned().unwrap_or_default();
+        // A move continues the same connection at another node.
+        if !is_moved {
+            failures.forget_untried(start);
+        }
         let suspect_before = has_made_no_progress.then_some(previous);
         failures.resume((start, replayed), suspect_before.unwrap_or_default());
         failures.stored()

@@ -8,6 +8,8 @@
 //!
 //! - A resume that makes no progress puts the events under suspicion that the previous connection
 //!   had to replay.
+//! - A connection that ends without the trial of a pending event shows that the link is unreliable.
+//!   The event's earlier failures are then forgotten, unless it is undeliverable already.
 //! - An ordinary session is not recovered before an undeliverable event, because `recovered` must
 //!   not hide a gap. The client's next session inherits the event, so that history reads omit it.
 //! - An event beyond the known limits of a parser is replaced by a notice in any session. One
@@ -91,6 +93,13 @@ impl DeliveryFailures {
         });
     }
 
+    /// Forgets the open trials after `start` that the ended connection has not repeated.
+    pub(crate) fn forget_untried(&mut self, start: Position) {
+        self.events.retain(|tried| {
+            tried.attempts_left == 0 || tried.sent_at != Position::ZERO || tried.position <= start
+        });
+    }
+
     /// Continues after a resume at `start`, which can prove a success whose report was lost.
     pub(crate) fn resume(
         &mut self,
@@ -123,5 +132,37 @@ impl DeliveryFailures {
 
     pub(crate) fn footprint(&self) -> u64 {
         footprint::DETAIL + footprint::INDEXED * self.events.len() as u64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether an event is undeliverable after connections that did or did not end in its trial.
+    fn is_undeliverable_after(connections: &[bool]) -> bool {
+        let (start, event) = (Position::new(1, 0), Position::new(2, 0));
+        let trial = command::Trial {
+            attempts_max: 3,
+            sent_at: Some(command::Position { index: 2, op: 0 }),
+            ..command::Trial::default()
+        };
+        let mut failures = DeliveryFailures::default();
+        for &has_trial in connections {
+            if has_trial {
+                failures.record(event, &trial);
+            }
+            failures.forget_untried(start);
+            failures.resume((start, ReplayPoint::default()), Position::new(3, 0));
+        }
+        failures.undeliverable().eq([event])
+    }
+
+    #[test]
+    fn only_consecutive_failed_trials_make_an_event_undeliverable() {
+        assert!(is_undeliverable_after(&[
+            true, false, true, true, true, false
+        ]));
+        assert!(!is_undeliverable_after(&[true, true, false, true, true]));
     }
 }

@@ -660,9 +660,12 @@ impl Model {
                 .into_iter()
                 .filter(|_| resume.has_policy || resume.has_meta);
             session.removals.extend(told.map(|room| (at, room)));
-            session.trials.retain(|event, (_, trial)| {
-                let is_received = trial.sent_at.take().is_some() && *event <= start;
-                before.pid == resume.pid && !is_received
+            session.trials.retain(|event, (attempts_left, trial)| {
+                let is_forgotten = match trial.sent_at.take() {
+                    Some(_) => *event <= start,
+                    None => *event > start && *attempts_left > 0 && !resume.moved,
+                };
+                before.pid == resume.pid && !is_forgotten
             });
             if session.connect.max(session.resumed) < self.loss.1 {
                 let pid = xxhash_rust::xxh3::xxh3_128_with_seed(&session.pid, self.loss.1.index);
