@@ -13,7 +13,8 @@ JETSTREAM_DEFAULT = "JetStream R3, sync by default"
 RUNS = 5
 # Fewer runs of socket.io shorten the measurement. Odd numbers make each median a measured value.
 SOCKET_IO_RUNS = {"fan_out": 3, "rooms": 3, "idle": 1}
-PUBLISHER_RUNS = 3
+# For the benchmarks other than the comparisons with Socket.IO servers.
+FEWER_RUNS = 3
 WORKLOADS = ["publishes", "emits", "connects", "resumes", "history", "slow_readers"]
 ONE_RUN = {"RUNS": "1", "PERIOD_S": "2", "ATTEMPTS": "2"}
 
@@ -36,7 +37,10 @@ def comparison(*parts: str) -> list[Run]:
 BENCHMARKS = {
     "deliveries": comparison("fan_out", "rooms"),
     "connections": comparison("idle"),
-    "publishers": [Run("bench", {**ONE_RUN, "ONLY": "publishers"})] * PUBLISHER_RUNS,
+    **{
+        name: [Run("bench", {**ONE_RUN, "ONLY": name})] * FEWER_RUNS
+        for name in ("publishers", "write_interval", "stages")
+    },
     "overload": [Run("overload", {"ONLY": workload, "AT": "member"}) for workload in WORKLOADS],
     "failover": [Run("failover", {})],
     "counts": [Run("counts", {})],

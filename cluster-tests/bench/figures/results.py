@@ -41,6 +41,14 @@ PUBLISHERS = [
     Workload("publishers", f"{count} publisher(s), each durable publish acknowledged", f"{count:,}")
     for count in (1, 64, 1024)
 ]
+INTERVALS = ["0ms", "5ms", "20ms"]
+BUSY = Workload("write_interval", f"{LARGE}, 200 publishes/s, by write interval", "busy room")
+BUSY_WRITES = BUSY._replace(title=f"{BUSY.title}: writes")
+STAGES = [
+    Workload("stages", "serial stages: delivery", "Delivery in a room of 10,000"),
+    Workload("stages", "serial stages: publish", "Publish to a room of 10"),
+    Workload("stages", "serial stages: connect", "Connect that names its room"),
+]
 
 
 @dataclass

@@ -6,6 +6,8 @@ from figure import marks_of, rounded
 from markdown import paragraph, table
 from plan import COMPARISONS, JETSTREAM_DEFAULT, JETSTREAM_SYNCED, REFERENCE, ROOMCAST, SOCKET_IO
 
+NOT_MEASURED = "The figures on this page do not include these measurements yet."
+
 
 def setup(data: Data) -> str:
     text = (
@@ -66,7 +68,7 @@ def publishers(data: Data) -> str:
 
 def reference(data: Data) -> str:
     if not data.uses_reference(*COMPARISONS):
-        return "The figures on this page do not include these measurements yet."
+        return NOT_MEASURED
 
     def row(label: str, load: r.Workload, column: str) -> list[str]:
         return [label, *(load.figure(data, server, column).with_range() for server in (REFERENCE, ROOMCAST))]
@@ -79,6 +81,30 @@ def reference(data: Data) -> str:
         *(row(f"Publishes/s: {load.label} in flight", load, r.ACKS) for load in r.PUBLISHERS),
     ]
     return table(["Measurement", "Reference deployment", "Development mode"], rows)
+
+
+def write_interval(data: Data) -> str:
+    if "write_interval" not in data.results:
+        return NOT_MEASURED
+    cells = [(r.BUSY_WRITES, "writes per delivery"), (r.BUSY, r.CPU), (r.BUSY, r.P50), (r.BUSY, r.P99)]
+    rows = [
+        [f"`{interval}`", *(load.figure(data, interval, column).with_range() for load, column in cells)]
+        for interval in r.INTERVALS
+    ]
+    return table(["Interval", "Writes/delivery", "CPU µs/delivery", "Latency p50 ms", "Latency p99 ms"], rows)
+
+
+def stages(data: Data) -> str:
+    if "stages" not in data.results:
+        return NOT_MEASURED
+
+    def cells(load: r.Workload, server: str) -> list[str]:
+        apply, fan_out = (load.figure(data, server, column) for column in ("apply µs", "fan-out µs"))
+        ceiling = float(f"{1e6 / max(apply.median, fan_out.median):.2g}")
+        return [f"{apply}; {fan_out}", rounded(ceiling)]
+
+    rows = [[load.label, *cells(load, REFERENCE), *cells(load, ROOMCAST)] for load in r.STAGES]
+    return table(["Operation", "Reference deployment, µs", "Ceiling/s", "Development mode, µs", "Ceiling/s"], rows)
 
 
 def deployment(data: Data, benchmark: str) -> str:
@@ -141,4 +167,7 @@ def counts(data: Data) -> str:
     return table(["Operation", *columns], cells)
 
 
-PARTS = {part.__name__: part for part in (setup, peers, publishers, reference, overload, failover, counts)}
+PARTS = {
+    part.__name__: part
+    for part in (setup, peers, publishers, reference, write_interval, stages, overload, failover, counts)
+}

@@ -32,8 +32,10 @@
 //! - `rooms`: many small rooms.
 //! - `servers`: runs a workload on Roomcast and on the other servers.
 //! - `slow`: the effect of slow sockets on the others.
+//! - `stages`: the time of the stages that limit a node with many cores.
 //! - `state`: the memory of the replicated state, and `inboxes`.
 //! - `thin`: what one gateway's sessions cost the other gateways.
+//! - `write_interval`: the writes and the latency in a busy room, for several intervals.
 
 mod api;
 mod compression;
@@ -53,8 +55,10 @@ mod retention;
 mod rooms;
 pub(crate) mod servers;
 mod slow;
+mod stages;
 mod state;
 mod thin;
+mod write_interval;
 
 use std::io;
 use std::time::Duration;
@@ -79,8 +83,22 @@ const WORKLOADS: [&[&str]; 2] = [
         "publishers",
     ],
     &[
-        "meta", "doors", "replay", "kept", "state", "inboxes", "gateways", "thin", "loss", "fleet",
-        "presence", "upgrade", "threads", "slow",
+        "meta",
+        "doors",
+        "replay",
+        "kept",
+        "state",
+        "inboxes",
+        "gateways",
+        "thin",
+        "loss",
+        "fleet",
+        "presence",
+        "upgrade",
+        "threads",
+        "slow",
+        "stages",
+        "write_interval",
     ],
 ];
 
@@ -162,6 +180,8 @@ pub(crate) async fn run(report: &mut Report) -> io::Result<()> {
                 "upgrade" => fan_out::upgrade(settings, report).await?,
                 "threads" => fan_out::threads(settings, report).await?,
                 "slow" => slow::slow(settings, report).await?,
+                "stages" => stages::run(settings, report).await?,
+                "write_interval" => write_interval::run(settings, report).await?,
                 other => unreachable!("the workload {other} has no function"),
             }
         }
