@@ -224,7 +224,7 @@ impl Outbox {
         }
         let was_paced = state.is_paced;
         let is_first = state.push(frames);
-        // Frames that have waited for the write interval are no backlog, so they get their own room.
+        // Frames that wait for the write interval are no backlog, so they get their own room.
         let mut lent_factor = 1;
         if self.pacer.is_some() {
             let may_wait = urgency == Urgency::Paced && (is_first || was_paced);
