@@ -393,6 +393,20 @@ impl Cluster {
             .unwrap_or_default()
     }
 
+    /// For each node, the sum of a metric's series that have `labels`.
+    pub async fn metric_by_node(&self, name: &str, labels: &[&str]) -> Vec<f64> {
+        let mut sums = Vec::new();
+        for index in 0..self.nodes.len() {
+            sums.push(http::metric(&self.metrics(index).await, name, labels));
+        }
+        sums
+    }
+
+    /// The sum of [`Self::metric_by_node`].
+    pub async fn metric_total(&self, name: &str, labels: &[&str]) -> f64 {
+        self.metric_by_node(name, labels).await.iter().sum()
+    }
+
     /// Waits until the per-node sums of a metric satisfy a condition. A node may count something
     /// shortly after its clients see it.
     ///
@@ -405,10 +419,7 @@ impl Cluster {
     ) -> io::Result<Vec<f64>> {
         let deadline = Instant::now() + COUNTED_WITHIN;
         loop {
-            let mut sums = Vec::new();
-            for index in 0..self.nodes.len() {
-                sums.push(http::metric(&self.metrics(index).await, name, labels));
-            }
+            let sums = self.metric_by_node(name, labels).await;
             if holds(&sums) {
                 return Ok(sums);
             }

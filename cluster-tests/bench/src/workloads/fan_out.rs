@@ -6,7 +6,6 @@
 use std::io;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::procfs::thread_times;
 use roomcast_load::tally::Tally;
 
@@ -72,11 +71,8 @@ pub(super) async fn upgrade(settings: &Settings, report: &mut Report) -> io::Res
     .await?;
     for result in ["moved", "carried"] {
         let label = format!("result=\"{result}\"");
-        let mut total = 0.0;
-        for node in 0..cluster.nodes.len() {
-            let text = cluster.metrics(node).await;
-            total += metric(&text, "roomcast_forwarded_upgrades_total", &[&label]);
-        }
+        let name = "roomcast_forwarded_upgrades_total";
+        let total = cluster.metric_total(name, &[&label]).await;
         report.add_figure(&format!("upgrades elsewhere: {result}"), 3, total);
     }
     Ok(())

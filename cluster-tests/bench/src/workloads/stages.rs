@@ -7,7 +7,6 @@
 use std::io;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::http::metric;
 use roomcast_cluster_tests::reference::{Additions, GATEWAY, Reference};
 use roomcast_load::tally::Tally;
 
@@ -80,26 +79,24 @@ async fn measure(
     Ok(())
 }
 
-/// For each node, the microseconds for which each of [`STAGES`] has worked.
-struct BusyTimes(Vec<[f64; 2]>);
+/// For each of [`STAGES`], the microseconds for which it has worked at each node.
+struct BusyTimes([Vec<f64>; 2]);
 
 impl BusyTimes {
     async fn of(cluster: &Cluster) -> Self {
-        let mut nodes = Vec::new();
-        for node in 0..cluster.nodes.len() {
-            let text = cluster.metrics(node).await;
-            nodes.push(STAGES.map(|stage| {
-                let label = format!("stage=\"{stage}\"");
-                metric(&text, "roomcast_stage_busy_microseconds_total", &[&label])
-            }));
+        let mut stages = [Vec::new(), Vec::new()];
+        for (times, stage) in stages.iter_mut().zip(STAGES) {
+            let label = format!("stage=\"{stage}\"");
+            let name = "roomcast_stage_busy_microseconds_total";
+            *times = cluster.metric_by_node(name, &[&label]).await;
         }
-        Self(nodes)
+        Self(stages)
     }
 
     fn longest_since(&self, before: &Self) -> [f64; 2] {
         std::array::from_fn(|stage| {
-            let nodes = self.0.iter().zip(&before.0);
-            let times = nodes.map(|(after, before)| after[stage] - before[stage]);
+            let nodes = self.0[stage].iter().zip(&before.0[stage]);
+            let times = nodes.map(|(after, before)| after - before);
             times.fold(0.0, f64::max)
         })
     }

@@ -3,7 +3,6 @@
 use std::io;
 
 use roomcast_cluster_tests::cluster::Cluster;
-use roomcast_cluster_tests::http::metric;
 use roomcast_load::tally::Tally;
 
 use super::Settings;
@@ -27,22 +26,13 @@ pub(super) async fn run(settings: &Settings, report: &mut Report) -> io::Result<
         let sockets = server.connect(ConnectMode::WebSocket, count, ROOM).await?;
         let (rooms, tally) = (vec![ROOM.to_owned()], Tally::new(count, 0));
         let mut run = DeliveryRun::begin(&server, rooms, sockets, tally).await?;
-        let before = total(&cluster, "roomcast_writes_total").await;
+        let before = cluster.metric_total("roomcast_writes_total", &[]).await;
         run.measure(Pace::PerSecond(PER_SECOND), settings.period, &title, report)
             .await?;
-        let writes = total(&cluster, "roomcast_writes_total").await - before;
-        let deliveries = total(&cluster, "roomcast_deliveries_total").await;
+        let writes = cluster.metric_total("roomcast_writes_total", &[]).await - before;
+        let deliveries = cluster.metric_total("roomcast_deliveries_total", &[]).await;
         let figures = [("writes per delivery", writes / deliveries)];
         report.add(&format!("{title}: writes"), interval, &figures, NO_REMARKS);
     }
     Ok(())
-}
-
-/// The sum of a counter over all nodes.
-async fn total(cluster: &Cluster, name: &str) -> f64 {
-    let mut total = 0.0;
-    for node in 0..cluster.nodes.len() {
-        total += metric(&cluster.metrics(node).await, name, &[]);
-    }
-    total
 }
