@@ -246,6 +246,11 @@ impl Index {
                     visit(id, member, OwnRooms::One(room, &member.sender));
                 }
             }
+            [room] => {
+                for (id, member) in self.members(namespace, room) {
+                    visit(id, member, OwnRooms::Listed(&[(*id, member, room)]));
+                }
+            }
             rooms => {
                 // Only the target rooms are read, however many other rooms a recipient is in.
                 let memberships = rooms.iter().flat_map(|room| {
