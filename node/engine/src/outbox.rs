@@ -224,15 +224,15 @@ impl Outbox {
         }
         let was_paced = state.is_paced;
         let is_first = state.push(frames);
-        // Frames that wait for the write interval are no backlog, so they get their own room.
-        let mut lent_factor = 1;
-        if self.pacer.is_some() {
-            let may_wait = urgency == Urgency::Paced && (is_first || was_paced);
-            (state.is_paced, lent_factor) = (may_wait && state.is_short(self.limits), 2);
+        let has_pacer = self.pacer.is_some();
+        if has_pacer && urgency == Urgency::Paced && (is_first || was_paced) {
+            state.is_paced = state.is_short(self.limits);
         }
         if state.lent.is_some() {
-            let is_backlog = state.frames > lent_factor * LENT_FRAMES_MAX
-                || state.bytes > lent_factor * LENT_BYTES_MAX;
+            // Frames that waited for the write interval are no backlog, so they get extra room.
+            let factor = if has_pacer { 2 } else { 1 };
+            let is_backlog =
+                state.frames > factor * LENT_FRAMES_MAX || state.bytes > factor * LENT_BYTES_MAX;
             if !is_backlog && state.is_low(self.limits) {
                 return Ok(is_first || was_paced && !state.is_paced);
             }

@@ -25,7 +25,7 @@ use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::{Feature, Features, GroupState};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{MutexGuard, Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::admission::{BatchId, GroupGrants, Sequence};
@@ -203,7 +203,7 @@ impl Leadership {
                     );
                 }
                 (_, Some(permit)) => {
-                    let (appended, mut outcome) = oneshot::channel();
+                    let (appended, outcome) = oneshot::channel();
                     let held = HeldBatch {
                         term,
                         id: batch,
@@ -211,24 +211,34 @@ impl Leadership {
                         permit,
                         appended,
                     };
-                    let until = self.rounds.lock().hold(Instant::now(), held);
-                    let _ordered = match until {
-                        None => ordered,
-                        Some(until) => {
-                            drop(ordered);
-                            if let Ok(outcome) = timeout_at(until, &mut outcome).await {
-                                return outcome.unwrap_or(Err(ProposeError::NotLeader(None)));
-                            }
-                            self.order.lock().await
-                        }
-                    };
-                    if outcome.is_empty() {
-                        self.append_round().await;
-                    }
-                    return outcome.await.unwrap_or(Err(ProposeError::NotLeader(None)));
+                    let outcome = self.join_round(ordered, held, outcome).await;
+                    return outcome.unwrap_or(Err(ProposeError::NotLeader(None)));
                 }
             }
         }
+    }
+
+    /// Adds a batch to the open round, and waits for its `outcome`. This call appends the round
+    /// when it is due, unless another call has done so. Returns `None` if the round was dropped.
+    async fn join_round<'a>(
+        &'a self,
+        mut ordered: MutexGuard<'a, ()>,
+        batch: HeldBatch,
+        mut outcome: oneshot::Receiver<Result<(), ProposeError>>,
+    ) -> Option<Result<(), ProposeError>> {
+        let until = self.rounds.lock().hold(Instant::now(), batch);
+        if let Some(until) = until {
+            drop(ordered);
+            if let Ok(outcome) = timeout_at(until, &mut outcome).await {
+                return outcome.ok();
+            }
+            ordered = self.order.lock().await;
+        }
+        if outcome.is_empty() {
+            self.append_round().await;
+        }
+        drop(ordered);
+        outcome.await.ok()
     }
 
     /// Appends the open round, and tells each of its callers the outcome. The caller holds the lock

@@ -55,19 +55,15 @@ struct Grant {
 }
 
 impl Grant {
-    fn add(&mut self, rights: Rights, limits: Option<&Arc<EventLimits>>) {
-        self.rights = self.rights.and(rights);
-        self.forbids_volatile |= limits.is_some_and(|it| it.forbids_volatile);
-        if rights.contains(Rights::PUBLISH) {
-            self.publishes_anything |= limits.is_none();
-            self.limits.extend(limits.cloned());
-        }
-    }
-
     fn of(rights: Rights, limits: Option<&Arc<EventLimits>>) -> Self {
-        let mut grant = Self::default();
-        grant.add(rights, limits);
-        grant
+        let publishes = rights.contains(Rights::PUBLISH);
+        Self {
+            rights,
+            has_value: false,
+            publishes_anything: publishes && limits.is_none(),
+            limits: Vec::from_iter(limits.filter(|_| publishes).cloned()),
+            forbids_volatile: limits.is_some_and(|limits| limits.forbids_volatile),
+        }
     }
 
     fn absorb(&mut self, other: &mut Self) {
@@ -181,7 +177,8 @@ impl Grants {
         claims: &Claims,
     ) -> Result<(), TooMany> {
         let Pattern::Rooms { parts, is_prefix } = &rule.rooms else {
-            self.sockets.add(rule.rights, rule.limits.as_ref());
+            let mut grant = Grant::of(rule.rights, rule.limits.as_ref());
+            self.sockets.absorb(&mut grant);
             return Ok(());
         };
         let names_max = limits::GRANTED_ROOMS_MAX.saturating_sub(self.len());
