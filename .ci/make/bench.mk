@@ -22,7 +22,7 @@ counts: $(if $(TESTED),,release-binary) ## Count instructions, allocations, syst
 		exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
 		$(if $(filter-out 0,$(JSON)),--json) $(or $(TESTED),"$$older" "$$newer" "$(RELEASE_BIN)")
 
-figures: $(if $(TESTED),,release-binary) bench-program main-programs js-client peers $(VENV)/nats ## Measure for about 25 minutes, and rewrite the performance page and README's figures; TESTED names a binary, ONLY=failover repeats a part
+figures: $(if $(TESTED),,release-binary) bench-program main-programs js-client peers $(VENV)/nats ## Measure for about 40 minutes, and rewrite the performance page and README's figures; TESTED names a binary, ONLY=failover repeats a part
 	@.ci/need "valgrind --version && perf --version && ss -V" valgrind linux-perf iproute2
 	python3 -B $(FIGURES)/measure.py "$(or $(TESTED),$(RELEASE_BIN))" $(if $(BUILD),--build "$(BUILD)") $(ONLY:%=--only %) \
 		--bench "$(TARGET)/release/bench" --nats $(VENV)/bin/nats-server \

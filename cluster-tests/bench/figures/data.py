@@ -39,8 +39,6 @@ class Measurement(TypedDict):
 class Result:
     date: str
     repeated_after_error: int = 0
-    # Whether the results include the reference deployment.
-    uses_reference: bool = False
     measurements: list[Measurement] = field(default_factory=list)
 
 
@@ -58,9 +56,6 @@ class Data:
         if benchmark not in self.results:
             raise Failed(f"{FILE.name} has no result for {benchmark}; run: make figures ONLY={benchmark}")
         return self.results[benchmark].measurements
-
-    def uses_reference(self, *benchmarks: str) -> bool:
-        return all(name in self.results and self.results[name].uses_reference for name in benchmarks)
 
     def save(self) -> None:
         def on_one_line(found: re.Match[str]) -> str:

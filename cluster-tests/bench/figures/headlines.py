@@ -4,15 +4,7 @@ import results as r
 from data import Data
 from figure import Figure
 from markdown import paragraph
-from plan import (
-    COMPARISONS,
-    JETSTREAM_DEFAULT,
-    JETSTREAM_SYNCED,
-    REFERENCE,
-    ROOMCAST,
-    SOCKET_IO,
-    SOCKETIOXIDE,
-)
+from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, REFERENCE, ROOMCAST, SOCKET_IO, SOCKETIOXIDE
 
 LEGEND = {"†": "† Other processes disturbed a run.", "‡": "‡ The load generator limited a run."}
 
@@ -56,14 +48,12 @@ def section(data: Data) -> str:
           workload. {r.overload_limits(data)}
 
         - **Failover** takes {span([r.failover_seconds(data)])} s after `kill -9` of a leader.
-    """
-    if data.uses_reference(*COMPARISONS):
-        items += f"""\n
+
         - **TLS, tokens and metadata** are off in the comparisons. With the production guide's deployment, a
           delivery takes {ratios(r.DELIVERIES, r.CPU, ROOMCAST, REFERENCE)} times the CPU time, and a connect
           {ratios([r.CONNECT, r.NAMED], r.CONNECT_CPU, ROOMCAST, REFERENCE)} times. An idle connection takes
           {ratios([r.IDLE], r.MEMORY, ROOMCAST, REFERENCE)} times the memory.
-        """
+    """
     bullets = "\n".join(paragraph(" ".join(item.split())) for item in items.split("\n\n"))
     legend = " ".join(text for mark, text in LEGEND.items() if mark in bullets)
     notice = "<!-- `make figures` writes this section. -->"

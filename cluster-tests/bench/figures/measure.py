@@ -17,7 +17,7 @@ from pathlib import Path
 import machine
 from data import ROOT, Data, Failed, Measurement, Result, load
 from figure import DISTURBED
-from plan import BENCHMARKS, ON_REFERENCE, ROOMCAST, Run
+from plan import BENCHMARKS, ROOMCAST, Run
 from results import FAILOVER, LIMITS
 
 COUNTS = ROOT / "cluster-tests/bench/counts/run.py"
@@ -97,7 +97,7 @@ def measurements_in(text: str, program: str) -> list[Measurement]:
 
 def measure(programs: Programs, benchmark: str) -> Result:
     today, runs = time.strftime("%Y-%m-%d", time.gmtime()), BENCHMARKS[benchmark]
-    result = Result(today, uses_reference=benchmark in ON_REFERENCE)
+    result = Result(today)
     for number, run in enumerate(runs, 1):
         print(f"figures: {time.strftime('%X')} {benchmark}, step {number} of {len(runs)}", flush=True)
         try:

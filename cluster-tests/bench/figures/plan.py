@@ -45,6 +45,3 @@ BENCHMARKS = {
     "failover": [Run("failover", {})],
     "counts": [Run("counts", {})],
 }
-# These benchmarks measure the reference deployment in addition to three nodes in development mode.
-COMPARISONS = ["deliveries", "connections", "publishers"]
-ON_REFERENCE = [*COMPARISONS, "overload", "failover"]

@@ -4,9 +4,7 @@ import results as r
 from data import Data
 from figure import marks_of, rounded
 from markdown import paragraph, table
-from plan import COMPARISONS, JETSTREAM_DEFAULT, JETSTREAM_SYNCED, REFERENCE, ROOMCAST, SOCKET_IO
-
-NOT_MEASURED = "The figures on this page do not include these measurements yet."
+from plan import JETSTREAM_DEFAULT, JETSTREAM_SYNCED, REFERENCE, ROOMCAST, SOCKET_IO
 
 
 def setup(data: Data) -> str:
@@ -67,9 +65,6 @@ def publishers(data: Data) -> str:
 
 
 def reference(data: Data) -> str:
-    if not data.uses_reference(*COMPARISONS):
-        return NOT_MEASURED
-
     def row(label: str, load: r.Workload, column: str) -> list[str]:
         return [label, *(load.figure(data, server, column).with_range() for server in (REFERENCE, ROOMCAST))]
 
@@ -84,8 +79,6 @@ def reference(data: Data) -> str:
 
 
 def write_interval(data: Data) -> str:
-    if "write_interval" not in data.results:
-        return NOT_MEASURED
     cells = [(r.BUSY_WRITES, "writes per delivery"), (r.BUSY, r.CPU), (r.BUSY, r.P50), (r.BUSY, r.P99)]
     rows = [
         [f"`{interval}`", *(load.figure(data, interval, column).with_range() for load, column in cells)]
@@ -95,9 +88,6 @@ def write_interval(data: Data) -> str:
 
 
 def stages(data: Data) -> str:
-    if "stages" not in data.results:
-        return NOT_MEASURED
-
     def cells(load: r.Workload, server: str) -> list[str]:
         apply, fan_out = (load.figure(data, server, column) for column in ("apply µs", "fan-out µs"))
         ceiling = float(f"{1e6 / max(apply.median, fan_out.median):.2g}")
@@ -105,12 +95,6 @@ def stages(data: Data) -> str:
 
     rows = [[load.label, *cells(load, REFERENCE), *cells(load, ROOMCAST)] for load in r.STAGES]
     return table(["Operation", "Reference deployment, µs", "Ceiling/s", "Development mode, µs", "Ceiling/s"], rows)
-
-
-def deployment(data: Data, benchmark: str) -> str:
-    if data.uses_reference(benchmark):
-        return "The cluster was the reference deployment."
-    return "The cluster ran in development mode, without TLS or tokens."
 
 
 def overload(data: Data) -> str:
@@ -138,8 +122,7 @@ def overload(data: Data) -> str:
     damage = (
         f"{limits} All loads together caused {total('elections')} elections, {total('kills')} node deaths "
         f"and {total('bystander disconnects')} disconnects in quiet namespaces. "
-        f"The largest node used {max(step['peak MiB'] for step in steps):.0f} MiB. "
-        f"{deployment(data, 'overload')}"
+        f"The largest node used {max(step['peak MiB'] for step in steps):.0f} MiB."
     )
     columns = ["Workload", "Capacity, requests/s", "Useful throughput", "Quiet p99, ms (failed)", "Settling, s"]
     return f"{table(columns, rows)}\n\n{paragraph(damage)}"
@@ -148,8 +131,8 @@ def overload(data: Data) -> str:
 def failover(data: Data) -> str:
     seconds = r.failover_seconds(data)
     return paragraph(
-        f"After `kill -9` of a leader, the next publish was acknowledged in {seconds.with_range()} seconds, "
-        f"over {len(seconds.values)} kills. {deployment(data, 'failover')}"
+        f"After `kill -9` of a leader of the reference deployment, the next publish was acknowledged in "
+        f"{seconds.with_range()} seconds, over {len(seconds.values)} kills."
     )
 
 

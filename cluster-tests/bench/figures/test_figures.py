@@ -5,13 +5,12 @@ import unittest
 from dataclasses import replace
 from unittest.mock import Mock, patch
 
-import tables
 from data import Data, Failed, Measurement, Setup, load
 from figure import Figure, figure_of, rounded
 from headlines import section, span
 from markdown import replace_between
 from measure import measure, measurements_in
-from plan import ON_REFERENCE, REFERENCE, ROOMCAST
+from plan import REFERENCE, ROOMCAST
 
 TITLE = "10 rooms of 10 sockets"
 
@@ -64,22 +63,15 @@ class Figures(unittest.TestCase):
             self.assertEqual((result.repeated_after_error, result.measurements), (1, one_run(1)))
             self.assertRaises(Failed, measure, programs, "counts")
 
-    def test_the_pages_name_the_reference_deployment_only_if_it_was_measured(self) -> None:
+    def test_the_headline_compares_the_reference_deployment_with_development_mode(self) -> None:
         data = load()
         for result in data.results.values():
-            result.uses_reference = False
-        self.assertIn("development mode", tables.overload(data))
-        self.assertNotIn("|", tables.reference(data))
-        self.assertNotIn("TLS", section(data))
-        for result in map(data.results.__getitem__, ON_REFERENCE):
             others = [run for run in result.measurements if run["row"] != REFERENCE]
             copies = [run.copy() for run in others if run["row"] == ROOMCAST]
             for run in copies:
                 run["row"] = REFERENCE
                 run["figures"] = {name: 2 * value for name, value in run["figures"].items()}
-            result.measurements, result.uses_reference = others + copies, True
-        self.assertIn("reference deployment", tables.overload(data))
-        self.assertIn("| KiB per idle connection |", tables.reference(data))
+            result.measurements = others + copies
         self.assertRegex(section(data), r"\n- \*\*TLS[^*]+\*\*[^*]+takes\s+2\W*\s+times\s+the\s+memory")
 
     def test_only_the_named_part_of_a_page_changes(self) -> None:
