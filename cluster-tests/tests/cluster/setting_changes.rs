@@ -168,7 +168,8 @@ async fn wait_recorded(cluster: &Cluster, node: usize, pointer: &str) {
 
 #[tokio::test]
 async fn a_change_without_a_quorum_yields_to_a_later_one_and_otherwise_applies() {
-    for is_killed in [true, false] {
+    let cases = [(true, false), (false, false), (true, true), (false, true)];
+    for (is_killed, is_restarted) in cases {
         let (mut cluster, files) = start("retention_count = 1000").await;
         for node in 0..3 {
             wait_recorded(&cluster, node, "/proposed/retention-count").await;
@@ -178,7 +179,12 @@ async fn a_change_without_a_quorum_yields_to_a_later_one_and_otherwise_applies()
         }
         wait_metric(&cluster, 0, "roomcast_lease_held", &[], 0.0).await;
         files.write(0, "retention_count = 50\nkeys_max = 7");
-        cluster.nodes[0].hang_up().unwrap();
+        if is_restarted {
+            cluster.nodes[0].kill9().unwrap();
+            cluster.nodes[0].restart().unwrap();
+        } else {
+            cluster.nodes[0].hang_up().unwrap();
+        }
         wait_recorded(&cluster, 0, "/pending/retention-count").await;
         match is_killed {
             true => cluster.nodes[0].kill9().unwrap(),
@@ -189,11 +195,20 @@ async fn a_change_without_a_quorum_yields_to_a_later_one_and_otherwise_applies()
         for node in [1, 2] {
             cluster.nodes[node].restart().unwrap();
         }
+        let key = ["key=\"retention-count\""];
         for node in [1, 2] {
             cluster.wait_ready(node).await.unwrap();
-            let key = ["key=\"retention-count\""];
             wait_metric(&cluster, node, "roomcast_setting", &key, 5000.0).await;
         }
+        // A return to the former value is a later change too.
+        let latest = if is_killed == is_restarted {
+            5000.0
+        } else {
+            1000.0
+        };
+        files.write(1, &format!("retention_count = {latest}"));
+        cluster.nodes[1].hang_up().unwrap();
+        wait_metric(&cluster, 1, "roomcast_setting", &key, latest).await;
         match is_killed {
             true => cluster.restart(0).await.unwrap(),
             false => cluster.nodes[0].wake().unwrap(),
@@ -202,10 +217,22 @@ async fn a_change_without_a_quorum_yields_to_a_later_one_and_otherwise_applies()
         in_force(&cluster, "keys-max", 7.0, 1.0).await;
         for node in 0..3 {
             let metrics = cluster.metrics(node).await;
-            assert_eq!(
-                metric(&metrics, "roomcast_setting", &["key=\"retention-count\""]),
-                5000.0
-            );
+            assert_eq!(metric(&metrics, "roomcast_setting", &key), latest);
         }
     }
+}
+
+#[tokio::test]
+async fn a_change_by_a_restart_replaces_an_earlier_one_that_its_node_has_missed() {
+    let (mut cluster, files) = start("retention_count = 1000").await;
+    wait_recorded(&cluster, 0, "/proposed/retention-count").await;
+    cluster.nodes[0].kill9().unwrap();
+    files.write(1, "retention_count = 5000");
+    cluster.nodes[1].hang_up().unwrap();
+    let key = ["key=\"retention-count\""];
+    wait_metric(&cluster, 1, "roomcast_setting", &key, 5000.0).await;
+
+    files.write(0, "retention_count = 7000");
+    cluster.restart(0).await.unwrap();
+    in_force(&cluster, "retention-count", 7000.0, 1.0).await;
 }

@@ -39,12 +39,30 @@ pub(super) struct Content {
     pub(super) pending: BTreeMap<String, PendingChange>,
 }
 
-/// A change of this node's configuration. It lapses if another node changes the key first.
+/// A change of this node's configuration. It lapses if another node changes the key later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PendingChange {
-    /// The value that was in effect when this node noticed the change.
-    pub(super) from: String,
+    /// What this node knew to be in effect when it noticed the change; `None` at its first start.
+    pub(super) known: Option<InForce>,
     pub(super) to: String,
+    /// Unix milliseconds by this node's clock.
+    #[serde(default)]
+    pub(super) noticed_ms: u64,
+}
+
+impl PendingChange {
+    /// Whether `now` is a later change by a node other than `own_node`.
+    ///
+    /// Clocks order only a change that this node had not seen. A change from a snapshot has no
+    /// time, and counts as later, because a wrongly applied value can evict events.
+    pub(super) fn is_superseded_by(&self, now: InForce, own_node: NodeId) -> bool {
+        self.known.as_ref().is_some_and(|known| {
+            let now = now.or_origin_of(Some(known));
+            let is_of_other = now.node.is_some_and(|node| node != own_node);
+            let is_later = |at_ms| is_of_other && at_ms > self.noticed_ms;
+            now != *known && now.since_ms.is_none_or(is_later)
+        })
+    }
 }
 
 /// One setting in effect.
@@ -145,6 +163,38 @@ impl SettingsMemory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_unseen_later_change_of_another_node_supersedes_a_pending_one() {
+        let set = |value: &str, origin: Option<(NodeId, u64)>| InForce {
+            value: value.to_owned(),
+            node: origin.map(|(node, _)| node),
+            since_ms: origin.map(|(_, at_ms)| at_ms),
+        };
+        // The clock of the leader that committed this value was ahead.
+        let known = set("1000", Some((2, 600)));
+        let change = PendingChange {
+            known: Some(known.clone()),
+            to: "2".to_owned(),
+            noticed_ms: 500,
+        };
+        let without_node = InForce {
+            node: None,
+            ..set("5000", Some((2, 700)))
+        };
+        for (now, is_superseded, case) in [
+            (without_node, false, "no node's configuration"),
+            (known, false, "the known change"),
+            (set("1000", None), false, "the same, from a snapshot"),
+            (set("5000", Some((2, 400))), false, "an earlier change"),
+            (set("5000", Some((1, 700))), false, "an own proposal"),
+            (set("5000", Some((2, 700))), true, "a later change"),
+            (set("1000", Some((2, 700))), true, "a return to the value"),
+            (set("5000", None), true, "a change without a time"),
+        ] {
+            assert_eq!(change.is_superseded_by(now, 1), is_superseded, "{case}");
+        }
+    }
 
     #[test]
     fn proposed_settings_are_empty_in_a_new_directory_and_unknown_in_an_older_one() {

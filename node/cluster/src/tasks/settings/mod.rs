@@ -9,7 +9,8 @@
 //! in its own configuration since its last proposal, which it records in its data directory. A
 //! restart with an old file therefore changes nothing, and two nodes that change different keys
 //! both succeed. For each key, the last entry in the first group's log wins, and the other groups
-//! follow. A change that could not be committed yields to any change that was committed meanwhile.
+//! follow. A node records when it has noticed a change, at its start or at a reload. A change that
+//! could not be committed yields to any change that another node has committed after that time.
 
 mod memory;
 mod propose;
@@ -22,6 +23,7 @@ pub use memory::SettingsMemory;
 use memory::{Content, InForce, PendingChange};
 use parking_lot::Mutex;
 pub(crate) use propose::align;
+use roomcast_platform::clock::unix_ms;
 use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
 use roomcast_state::{Feature, Features};
@@ -80,7 +82,7 @@ pub(crate) async fn propose_all(local: &LocalGroups, settings: &Settings) {
     let mut keys: Vec<_> = SETTINGS.iter().collect();
     // An absent value changes nothing, so its proposal would never end.
     keys.retain(|key| key.flag != "retention-grace" || settings.retention_grace_ms.is_some());
-    propose::propose(local, settings, &keys).await;
+    propose::propose(local, settings, &keys, |_| false).await;
 }
 
 impl OwnSettings {
@@ -101,6 +103,22 @@ impl OwnSettings {
             (None, None) => false,
         };
         SETTINGS.iter().filter(is_changed).collect()
+    }
+
+    /// Makes the record's pending changes match these settings. A recorded change keeps its time.
+    fn notice(&self, content: &mut Content) {
+        let mut earlier = std::mem::take(&mut content.pending);
+        let proposed = content.proposed.iter();
+        for key in proposed.flat_map(|proposed| self.changed(proposed)) {
+            let to = key.text(&self.settings);
+            let recorded = earlier.remove(key.flag).filter(|change| change.to == to);
+            let change = recorded.unwrap_or_else(|| PendingChange {
+                known: content.in_force.get(key.flag).cloned(),
+                to,
+                noticed_ms: unix_ms(),
+            });
+            content.pending.insert(key.flag.to_owned(), change);
+        }
     }
 
     /// Describes a setting in effect. The recorded value may be older than `now`.
@@ -142,23 +160,39 @@ impl SettingsTracker {
 
     /// Proposes local changes and tracks cluster-wide changes until the node stops.
     pub(crate) async fn run(self: Arc<Self>, local: Arc<LocalGroups>) {
+        tokio::join!(self.notice_changes(&local), self.synchronize(&local));
+    }
+
+    /// Records each change of this node's configuration at once, even without a quorum.
+    async fn notice_changes(&self, local: &LocalGroups) {
+        let mut own = self.own.subscribe();
+        loop {
+            self.update(local, |content| self.own.borrow().notice(content))
+                .await;
+            if own.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn synchronize(&self, local: &LocalGroups) {
         let first = &local.groups[0];
         let mut changes = first.setting_changes().subscribe();
         propose::wait_for_lease(first).await;
         if !local.consensus.is_founder() {
-            self.join(&local).await;
+            self.join(local).await;
         }
-        self.refresh(&local).await;
+        self.refresh(local).await;
         let follow = async {
             while changes.changed().await.is_ok() {
-                self.refresh(&local).await;
+                self.refresh(local).await;
             }
         };
         let mut own = self.own.subscribe();
         let propose = async {
             let mut logged = Vec::new();
             loop {
-                let keys = self.propose(&local).await;
+                let keys = self.propose(local).await;
                 let is_deferred = !keys.is_empty();
                 if is_deferred && keys != logged {
                     tracing::warn!(?keys, "these settings change after the upgrade is finished");
@@ -187,7 +221,10 @@ impl SettingsTracker {
 
     /// Returns the settings that must be proposed later, at a higher feature level.
     async fn propose(&self, local: &LocalGroups) -> Vec<&'static str> {
+        // With a lease, this node knows the changes of the others.
+        propose::wait_for_lease(&local.groups[0]).await;
         let own = self.own.borrow().clone();
+        self.update(local, |content| own.notice(content)).await;
         let mut proposed = self.memory.lock().content.proposed.clone();
         let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
         let (changed, deferred): (Vec<_>, Vec<_>) =
@@ -195,7 +232,19 @@ impl SettingsTracker {
                 propose::is_supported(local, key, &own.settings)
                     && !awaits_grace(local, key, &own.settings)
             });
-        let changed = self.without_superseded(local, &own.settings, changed).await;
+        let is_superseded = |key: &Setting| self.is_superseded(local, key);
+        let (superseded, changed): (Vec<_>, Vec<_>) =
+            changed.into_iter().partition(|key| is_superseded(key));
+        let present = propose::in_force(&local.groups[0]);
+        for key in superseded {
+            if key.text(&present) != key.text(&own.settings) {
+                tracing::warn!(
+                    key = key.flag,
+                    "this node's change is dropped, because another node has changed the setting \
+                     meanwhile"
+                );
+            }
+        }
         if !changed.is_empty() && !propose::is_in_force(local, &own.settings, &changed).await {
             let keys: Vec<_> = changed.iter().map(|key| key.flag).collect();
             tracing::info!(?keys, "this node's configuration has changed: proposing it");
@@ -206,7 +255,7 @@ impl SettingsTracker {
                 it.proposed.get_or_insert_default().extend(marks)
             })
             .await;
-            propose::propose(local, &own.settings, &changed).await;
+            propose::propose(local, &own.settings, &changed, is_superseded).await;
         }
         let mut texts = own.texts();
         for key in &deferred {
@@ -215,60 +264,21 @@ impl SettingsTracker {
         }
         self.update(local, |content| {
             content.proposed = Some(texts);
-            content.pending.clear();
+            self.own.borrow().notice(content);
         })
         .await;
         self.warn(local);
         deferred.iter().map(|key| key.flag).collect()
     }
 
-    /// Records the changed keys, and waits until this node knows the current settings. Returns the
-    /// keys that no other node has changed since this node first noticed its own change.
-    async fn without_superseded(
-        &self,
-        local: &LocalGroups,
-        own: &Settings,
-        mut keys: Vec<&'static Setting>,
-    ) -> Vec<&'static Setting> {
-        if keys.is_empty() {
-            return keys;
-        }
-        let first = &local.groups[0];
-        let known = propose::in_force(first);
-        self.update(local, |content| {
-            for key in &keys {
-                let (from, to) = (key.text(&known), key.text(own));
-                if content
-                    .pending
-                    .get(key.flag)
-                    .is_none_or(|change| change.to != to)
-                {
-                    content
-                        .pending
-                        .insert(key.flag.to_owned(), PendingChange { from, to });
-                }
-            }
+    /// Whether another node has changed a key after this node noticed its own change.
+    fn is_superseded(&self, local: &LocalGroups, key: &Setting) -> bool {
+        let pending = self.memory.lock().content.pending.get(key.flag).cloned();
+        let mut applied = applied(&local.groups[0]).into_iter();
+        let now = applied.find(|(other, _)| other.flag == key.flag);
+        pending.zip(now).is_some_and(|(change, (_, now))| {
+            change.is_superseded_by(now, local.consensus.node_id())
         })
-        .await;
-        propose::wait_for_lease(first).await;
-        let (present, pending) = (
-            propose::in_force(first),
-            self.memory.lock().content.pending.clone(),
-        );
-        keys.retain(|key| {
-            let PendingChange { from, to } = &pending[key.flag];
-            let value = key.text(&present);
-            let is_superseded = value != *from && value != *to;
-            if is_superseded {
-                tracing::warn!(
-                    key = key.flag,
-                    "this node's change is dropped, because another node has changed the setting \
-                     meanwhile"
-                );
-            }
-            !is_superseded
-        });
-        keys
     }
 
     /// Records the settings in effect, and logs those that changed.

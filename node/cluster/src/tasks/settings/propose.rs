@@ -27,8 +27,13 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const ALIGN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Proposes `keys` of `own` until every group has them, or has the values that another node set
-/// meanwhile.
-pub(super) async fn propose(local: &LocalGroups, own: &Settings, keys: &[&'static Setting]) {
+/// meanwhile. `is_superseded` also detects a change that has left a key's value as it was.
+pub(super) async fn propose(
+    local: &LocalGroups,
+    own: &Settings,
+    keys: &[&'static Setting],
+    is_superseded: impl Fn(&Setting) -> bool,
+) {
     let (first, others) = local
         .groups
         .split_first()
@@ -37,7 +42,7 @@ pub(super) async fn propose(local: &LocalGroups, own: &Settings, keys: &[&'stati
     let before = in_force(first);
     let is_open = |key: &&'static Setting| {
         let present = key.text(&in_force(first));
-        present == key.text(&before) && present != key.text(own)
+        present == key.text(&before) && present != key.text(own) && !is_superseded(key)
     };
     let node = local.consensus.node_id();
     propose_until_applied(first, node, || {
