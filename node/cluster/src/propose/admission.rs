@@ -78,8 +78,8 @@ struct Inner {
 impl GroupGrants {
     pub(super) fn new(window: Arc<Window>) -> Self {
         Self {
+            direct: window.direct_lane(),
             window,
-            direct: Arc::default(),
             inner: Mutex::default(),
         }
     }

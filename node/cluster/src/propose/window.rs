@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use roomcast_raft::Timings;
+use roomcast_types::limits;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::Instant;
 
@@ -17,6 +18,9 @@ const TARGET: Duration = Duration::from_millis(200);
 /// Added to every measured limit. It makes the limits of competing leaders converge. Each
 /// lane of each leader can queue this much however slow the disks are, so it must be small.
 const BYTES_MIN: usize = 64 * 1024;
+/// The least room for a group's batches without a grant: two of 64 KiB from each of three nodes.
+/// With less, these batches wait for one commit after another, and quiet namespaces wait with them.
+const DIRECT_BYTES_MIN: usize = 3 * limits::BATCHES_IN_FLIGHT_MAX * 64 * 1024;
 
 /// The window of all groups that this node leads.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub(crate) struct Window {
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     turn: Mutex<()>,
+    /// The lane has this much room even if the window's limit is lower.
+    bytes_min: usize,
     used: AtomicUsize,
     released: Notify,
 }
@@ -64,6 +70,14 @@ impl Window {
         })
     }
 
+    /// Returns a lane for one group's batches without a grant.
+    pub(super) fn direct_lane(&self) -> Arc<Lane> {
+        Arc::new(Lane {
+            bytes_min: DIRECT_BYTES_MIN.min(self.bytes_max),
+            ..Lane::default()
+        })
+    }
+
     /// Waits until the lane is below the limit, and takes between `min` and `max` bytes.
     pub(super) async fn enter(
         self: &Arc<Self>,
@@ -72,7 +86,7 @@ impl Window {
         max: usize,
     ) -> LanePermit {
         let _turn = lane.turn.lock().await;
-        while lane.used.load(Relaxed) >= self.limit.load(Relaxed) {
+        while lane.used.load(Relaxed) >= self.limit.load(Relaxed).max(lane.bytes_min) {
             lane.released.notified().await;
         }
         // With two batches in the window, one is transferred while the other is written.
@@ -134,10 +148,22 @@ pub(super) fn bytes_within(time: Duration, bytes: usize, took: Duration) -> usiz
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use tokio::task::JoinSet;
     use tokio::time::sleep;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_smallest_window_admits_the_direct_batches_of_three_nodes_within_its_memory() {
+        for (bytes_max, expected) in [(32 << 20, 6), (2 * BYTES_MIN, 2)] {
+            let window = Window::new(&Timings::regional(), bytes_max);
+            let lane = window.direct_lane();
+            let enter = || window.enter(&lane, BYTES_MIN, BYTES_MIN).now_or_never();
+            let admitted = Vec::from_iter(std::iter::from_fn(enter).take(100));
+            assert_eq!(admitted.len(), expected);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn three_leaders_fill_a_disk_of_any_speed_and_keep_its_queue_short() {
