@@ -198,9 +198,10 @@ pub(crate) fn check_groups(groups: u32) -> Result<(), String> {
 }
 
 /// The error for a directory that has data but no identity.
-const DATA_WITHOUT_IDENTITY: &str = "the file is missing, but the directory has data: a restore \
-     or a recovery was interrupted. Repeat a restore in an empty directory. Before repeating a \
-     recovery, move the data back from the kept-N subdirectory";
+const DATA_WITHOUT_IDENTITY: &str = "the file is missing, but the directory has data. If the file \
+     was deleted, put it back or replace the node. If a restore was interrupted, repeat it in an \
+     empty directory. If a recovery was interrupted, move the data back from the kept-N \
+     subdirectory, and repeat the recovery";
 
 fn has_data(dir: &Path) -> bool {
     dir.join(UNFINISHED).exists() || !roomcast_wal::is_empty(&log_dir(dir))

@@ -85,7 +85,9 @@ async fn no_node_starts_on_half_a_directory_and_none_is_made_over_data() {
     drop(unfinished);
     assert!(!dir.join("unfinished").exists());
     let refused = cluster.start_one(0).await.unwrap_err().to_string();
-    assert!(refused.contains("was interrupted"), "{refused}");
+    for cause in ["was interrupted", "was deleted"] {
+        assert!(refused.contains(cause), "{refused}");
+    }
     let refused = directory(&cluster, 0).map(drop).unwrap_err().to_string();
     assert!(refused.contains("it contains log"), "{refused}");
     std::fs::remove_dir_all(dir.join("log")).unwrap();
