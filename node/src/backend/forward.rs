@@ -88,6 +88,7 @@ impl LockedSocket<'_> {
                 break;
             }
             match self.bind_or_wait().await {
+                _ if socket.was_revoked().await => return true,
                 Ok(next) if channel_id(socket) == channel => binding = next,
                 _ if may_be_read => break,
                 _ => return false,

@@ -236,15 +236,19 @@ impl LockedSocket<'_> {
                 Err(BindError::Ended) => return Routed::Handled,
             };
             let registered = binding.registered();
-            if registered.leaves_acknowledgement(socket, event) {
+            let is_acknowledgement = registered.leaves_acknowledgement(socket, event);
+            let is_wanted = !is_acknowledgement && registered.wants(&event.name);
+            let _permit = OptionFuture::from(is_wanted.then(|| socket.call_permit())).await;
+            if is_acknowledgement {
                 socket.take_acknowledgement(event, ack);
-            } else if registered.wants(&event.name) && binding.backend.channels.is_some() {
-                let _permit = socket.call_permit().await;
+            } else if is_wanted && socket.was_revoked().await {
+                // The event has waited for its backend or its permit since the last check.
+                return Routed::Handled;
+            } else if is_wanted && binding.backend.channels.is_some() {
                 if !Box::pin(self.forward_event(binding, socket, event, ack.as_ref())).await {
                     continue;
                 }
-            } else if registered.wants(&event.name) {
-                let _permit = socket.call_permit().await;
+            } else if is_wanted {
                 // Boxed, so that it does not enlarge the futures of the built-in handler's events.
                 match Box::pin(self.send_event(&binding, socket, event, ack.is_some())).await {
                     Ok((Some(done::Outcome::Later(_)), deferred)) => {

@@ -551,6 +551,35 @@ async fn a_revoked_users_waiting_events_are_dropped() {
 }
 
 #[tokio::test]
+async fn a_revoked_users_event_is_not_retried() {
+    let stage = Stage::set().await;
+    let application = &stage.application;
+    application.answers("connect", json!({ "identity": "ann" }));
+    application.turns("event", std::iter::repeat_n(Turn::Later(1), 10));
+    let (client, socket, mut inbox) = stage.come(json!({}));
+    connected(&mut inbox).await;
+    socket.emit("first", Args::new()).expect("it is connected");
+    application.asked("event", 1).await;
+    let revocation = roomcast::Revocation::of_identity("ann");
+    stage.server.io().revoke(revocation).await.unwrap();
+    let before = application.asked("event", 1).await.len();
+    client.close().await;
+    // The disconnect follows the event's last attempt. The client may have reconnected as a guest.
+    for count in 1..=2 {
+        let (_, last) = application
+            .asked("disconnect", count)
+            .await
+            .remove(count - 1);
+        if last["socket"]["identity"] == "ann" {
+            break;
+        }
+    }
+    // One attempt may have been on its way.
+    assert!(application.asked("event", 1).await.len() <= before + 1);
+    stage.end().await;
+}
+
+#[tokio::test]
 async fn a_session_that_loses_its_connection_before_its_rooms_is_not_recovered() {
     let stage = Stage::set().await;
     let release = Arc::<tokio::sync::Notify>::default();

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use super::message::Message;
 use super::signature::Signer;
 use crate::config::{WebhookSecret, WebhooksSection};
+use crate::socketio::Socket;
 
 /// The first delay between attempts. Each later delay doubles.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -42,6 +43,8 @@ pub(super) enum DeliveryError {
     Failed,
     /// Too many requests are in flight, so no attempt was made.
     Overloaded,
+    /// The event's sender was revoked while the request waited.
+    Revoked,
 }
 
 /// The response to one attempt.
@@ -87,22 +90,25 @@ impl Client {
         })
     }
 
-    /// Delivers a message and returns the response body. All attempts carry the same ID.
+    /// Delivers a message and returns the response body. All attempts carry the same ID. No attempt
+    /// starts after the revocation of an event's `sender`.
     pub(super) async fn deliver(
         &self,
         url: &Uri,
         message: &Message<'_>,
+        sender: Option<&Socket>,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
         let (kind, namespace, body) = (message.kind(), message.namespace(), message.to_body());
         let delivered = self
-            .attempts(url, namespace, activity(message), &body, deadline)
+            .attempts(url, namespace, activity(message), &body, sender, deadline)
             .await;
         let outcome = match &delivered {
             Ok(_) => "answered",
             Err(DeliveryError::Refused(..)) => "refused",
             Err(DeliveryError::Failed) => "failed",
             Err(DeliveryError::Overloaded) => "overloaded",
+            Err(DeliveryError::Revoked) => "dropped",
         };
         metrics::webhooks(kind, outcome).increment(1);
         delivered
@@ -114,6 +120,7 @@ impl Client {
         name: &str,
         activity: Option<Activity>,
         body: &Bytes,
+        sender: Option<&Socket>,
         deadline: Instant,
     ) -> Result<Bytes, DeliveryError> {
         let id = format!("msg_{:032x}", rand::rng().random::<u128>());
@@ -130,6 +137,11 @@ impl Client {
                 Err(_) if was_sent => return Err(DeliveryError::Failed),
                 Err(_) => return Err(DeliveryError::Overloaded),
             };
+            if let Some(sender) = sender
+                && sender.was_revoked().await
+            {
+                return Err(DeliveryError::Revoked);
+            }
             was_sent = true;
             let attempt = timeout_at(deadline, self.attempt(url, &id, body)).await;
             drop(permit);
@@ -281,7 +293,16 @@ mod tests {
             outages: Arc::default(),
         };
         let body = Bytes::new();
-        let send = || client.attempts(&url, "/", None, &body, Instant::now() + PAUSE_MAX * 10);
+        let send = || {
+            client.attempts(
+                &url,
+                "/",
+                None,
+                &body,
+                None,
+                Instant::now() + PAUSE_MAX * 10,
+            )
+        };
         // Another request takes the only slot after the first attempt.
         let namespace = NamespaceKey::new("/");
         let other = sleep(PAUSE_MAX / 2).then(|()| client.running.reserve(&namespace, 1));

@@ -107,8 +107,10 @@ impl Webhook {
         socket: &Socket,
         message: &Message<'_>,
     ) -> Result<EventResponse, DeliveryError> {
-        let (namespace, outcome) = (socket.namespace(), self.call(message).await);
+        let sender = matches!(message, Message::Event { .. }).then_some(socket);
+        let (namespace, outcome) = (socket.namespace(), self.call(message, sender).await);
         match &outcome {
+            Err(DeliveryError::Revoked) => {}
             Ok(_) | Err(DeliveryError::Refused(..)) => {
                 socket.outages().succeeded(Activity::Call, namespace)
             }
@@ -125,10 +127,17 @@ impl Webhook {
     }
 
     /// Sends a message to the application and parses the response, within the deadline.
-    async fn call<T: Contents>(&self, message: &Message<'_>) -> Result<T, DeliveryError> {
+    async fn call<T: Contents>(
+        &self,
+        message: &Message<'_>,
+        sender: Option<&Socket>,
+    ) -> Result<T, DeliveryError> {
         let deadline = Instant::now() + self.deadline;
         let kind = message.kind();
-        let response_body = self.client.deliver(&self.url, message, deadline).await?;
+        let response_body = self
+            .client
+            .deliver(&self.url, message, sender, deadline)
+            .await?;
         match response::read(&response_body) {
             Ok(ResponseBody::Contents(contents)) => Ok(contents),
             Ok(ResponseBody::Receipt) => {
@@ -169,7 +178,7 @@ impl Handler for Webhook {
             claims: known.claims.map(|claims| claims.all()),
             handshake: HandshakeInfo::of(request.handshake),
         };
-        let admitted: ConnectResponse = self.call(&message).await.map_err(unadmitted)?;
+        let admitted: ConnectResponse = self.call(&message, None).await.map_err(unadmitted)?;
         if let Some(reject) = admitted.reject {
             return Err(reject.into());
         }
@@ -227,6 +236,7 @@ impl Handler for Webhook {
         let message = message::event(socket, &event, ack.is_some());
         let outcome = match self.call_for(socket, &message).await {
             Ok(event_response) => operations::run_and_ack(socket, event_response).await,
+            Err(DeliveryError::Revoked) => return,
             Err(error) => Err(event_refusal(&error)),
         };
         let Some(ack) = ack else {
@@ -269,7 +279,10 @@ impl Handler for Webhook {
                 reason,
             };
             let deadline = Instant::now() + limits::WEBHOOK_NOTICE_DEADLINE;
-            let delivered = self.client.deliver(&self.url, &message, deadline).await;
+            let delivered = self
+                .client
+                .deliver(&self.url, &message, None, deadline)
+                .await;
             if let Err(error) = delivered {
                 let url = redacted(&self.url);
                 tracing::debug!(url, ?error, "a disconnect webhook was not delivered");
@@ -288,7 +301,7 @@ impl Handler for Webhook {
 fn event_refusal(error: &DeliveryError) -> Refusal {
     match error {
         DeliveryError::Refused(..) => Refusal::new(Code::Internal, "the application failed"),
-        DeliveryError::Failed => {
+        DeliveryError::Failed | DeliveryError::Revoked => {
             Refusal::new(Code::UnknownOutcome, "the application did not respond")
         }
         DeliveryError::Overloaded => {
