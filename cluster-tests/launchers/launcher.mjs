@@ -1,5 +1,5 @@
 // Starts node processes on loopback, for every JavaScript test and benchmark. They are killed when this process exits.
-import { spawn } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -94,6 +94,19 @@ export class Cluster {
     writeFileSync(join(this.dir, "new"), content, { mode: 0o600 });
     renameSync(join(this.dir, "new"), join(this.dir, name));
     return join(this.dir, name);
+  }
+
+  /**
+   * Creates a CA, and one certificate for all nodes in `NAME.crt` and `NAME.key`. Returns the CA's certificate.
+   * @param {string} name
+   */
+  issue(name) {
+    /** @type {(stem: string, ...more: string[]) => unknown} */
+    const create = (stem, ...more) => execFileSync("openssl", ["req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+      "-days", "365", "-subj", `/CN=${stem}`, "-keyout", `${stem}.key`, "-out", `${stem}.crt`, ...more], { cwd: this.dir, stdio: "pipe" });
+    create(`${name}-ca`);
+    create(name, "-CA", `${name}-ca.crt`, "-CAkey", `${name}-ca.key`, "-addext", "basicConstraints=CA:FALSE", "-addext", `subjectAltName=IP:${HOST}`);
+    return readFileSync(join(this.dir, `${name}-ca.crt`), "utf8");
   }
 
   /**

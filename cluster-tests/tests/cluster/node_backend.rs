@@ -79,6 +79,12 @@ async fn channels_survive_broken_streams_and_dead_nodes() {
     succeed(&mut node(None, "channels.test.mjs")).await;
 }
 
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
+async fn an_application_knows_whether_its_client_uses_tls() {
+    succeed(&mut node(None, "tls.test.mjs")).await;
+}
+
 /// A Socket.IO 2 client joins `/` implicitly. The query of its CONNECT becomes `auth`. The response
 /// has no payload, and an error has either its data or its message. A missing `EIO` means 3. If
 /// nothing serves `/`, it is acknowledged without a socket. A stale token in a CONNECT is replaced

@@ -458,6 +458,7 @@ fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess)
             false => Duration::ZERO,
         },
         builtin,
+        terminates_tls: config.tls.client_port.is_some(),
     };
     Backends::start_with_policy(Arc::clone(cluster), settings, clients.listed())
 }

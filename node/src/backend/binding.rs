@@ -162,7 +162,7 @@ impl LockedSocket<'_> {
                 .for_socket(socket.namespace(), socket.local.id, by.as_ref());
             let binding = binding.ok_or(BindError::NotServed)?;
             last = Some(Arc::clone(&binding.backend));
-            let mut connected = connected(socket, &binding, by, known);
+            let mut connected = connected(hub, socket, &binding, by, known);
             // Dropping the old guard later would remove the new entry, which can have the same key.
             self.state.channel = None;
             let channel;
@@ -347,13 +347,19 @@ pub(super) async fn wait_until_gone(hub: &Hub, binding: &Binding) -> bool {
 }
 
 /// Builds the `Connected` message for a socket.
-fn connected(socket: &Socket, binding: &Binding, by: Option<ServedBy>, known: bool) -> Connected {
+fn connected(
+    hub: &Hub,
+    socket: &Socket,
+    binding: &Binding,
+    by: Option<ServedBy>,
+    known: bool,
+) -> Connected {
     let by = by.filter(|by| *by.backend == *binding.backend.key);
     let admitted = by.and_then(|by| by.admitted);
     Connected {
         socket: Some(convert::remote_socket(socket)),
         namespace: socket.namespace().to_owned(),
-        handshake: Some(convert::handshake(socket.handshake())),
+        handshake: Some(convert::handshake(socket.handshake(), hub.terminates_tls)),
         recovered: socket.recovered(),
         known,
         auth: String::from_utf8_lossy(&socket.connection.auth_text()).into_owned(),

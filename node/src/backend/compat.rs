@@ -44,6 +44,7 @@ impl Backends {
             policy: settings.policy,
             start_grace: settings.start_grace,
             builtin: settings.builtin,
+            terminates_tls: false,
         };
         Self::start_with_policy(cluster, settings, Arc::new(|_| false))
     }

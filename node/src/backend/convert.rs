@@ -11,8 +11,11 @@ use crate::api::messages;
 use crate::auth::jwt::Claims;
 use crate::socketio::{Admission, Completed, Recovery, Refusal, Rejection, Socket};
 
-/// Converts a client's Engine.IO handshake.
-pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
+const FORWARDED_PROTO: &str = "x-forwarded-proto";
+
+/// Converts a client's Engine.IO handshake. A node that terminates TLS reports that as a proxy
+/// does, unless an earlier proxy has already reported the client's scheme.
+pub(super) fn handshake(handshake: &Handshake, terminates_tls: bool) -> api::Handshake {
     let query = handshake.query.iter().map(|(name, value)| Pair {
         name: name.clone(),
         value: value.clone(),
@@ -21,9 +24,14 @@ pub(super) fn handshake(handshake: &Handshake) -> api::Handshake {
         name: name.as_str().to_owned(),
         value: header_text(value).into_owned(),
     });
+    let adds_scheme = terminates_tls && !handshake.headers.contains_key(FORWARDED_PROTO);
+    let scheme = adds_scheme.then(|| Pair {
+        name: FORWARDED_PROTO.to_owned(),
+        value: "https".to_owned(),
+    });
     api::Handshake {
         query: query.collect(),
-        headers: headers.collect(),
+        headers: headers.chain(scheme).collect(),
         remote: handshake.remote.to_string(),
     }
 }

@@ -419,7 +419,7 @@ async fn ask_to_admit(
     let admit = to_backend::Message::Admit(Admit {
         namespace: request.namespace.to_owned(),
         auth: convert::auth(request.auth),
-        handshake: Some(convert::handshake(request.handshake)),
+        handshake: Some(convert::handshake(request.handshake, hub.terminates_tls)),
         claims: claims.map_or_else(String::new, convert::claims),
         socket: socket.to_string(),
         websocket: session.is_websocket(),

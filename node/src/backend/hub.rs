@@ -38,6 +38,8 @@ pub(crate) struct HubSettings {
     pub(crate) start_grace: Duration,
     /// The built-in handler.
     pub(crate) builtin: SharedHandler,
+    /// Whether the client port uses TLS.
+    pub(crate) terminates_tls: bool,
 }
 
 /// Whether the permission policy lists a namespace.
@@ -53,6 +55,7 @@ pub(super) struct Hub {
     started: Instant,
     start_grace: Duration,
     pub(super) builtin: SharedHandler,
+    pub(super) terminates_tls: bool,
     /// The namespaces that the permission policy lists. The built-in handler serves them.
     is_listed: Listed,
     pub(super) registry: Registry,
@@ -93,6 +96,7 @@ impl Hub {
             started: Instant::now(),
             start_grace: settings.start_grace,
             builtin: settings.builtin,
+            terminates_tls: settings.terminates_tls,
             is_listed,
             registry: Registry::new(),
             active_namespaces: ActiveNamespaces::default(),

@@ -22,7 +22,8 @@ export function requestOf(handshake: Handshake__Output | null, path: string, isW
   Object.defineProperties(socket, {
     remoteAddress: { value: remote.replace(/:\d+$/, "").replace(/^\[|\]$/g, "") },
     remotePort: { value: Number(/\d+$/.exec(remote)?.[0] ?? 0) },
-    encrypted: { value: request.headers["x-forwarded-proto"] === "https" },
+    // The first value is the client's own scheme. Some proxies report `wss`.
+    encrypted: { value: /^(https|wss)\s*(,|$)/i.test(String(request.headers["x-forwarded-proto"])) },
   });
   request.method = "GET";
   request.url = `${path}/?${new URLSearchParams(query).toString()}`;
