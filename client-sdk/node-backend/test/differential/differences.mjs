@@ -20,6 +20,7 @@ export const differences = {
     "The oracle converts numbers to strings, and rejects empty, long and reserved names."),
   ownRoom: modelled("A socket is always addressed by its ID.", "The oracle matches `to` and `except` against the ID as well as the rooms."),
   fetchTime: notGenerated("`fetchSockets` takes a round trip.", "No other handler runs while a handler awaits."),
+  secure: notGenerated("`handshake.secure` follows `X-Forwarded-Proto`.", "Clients use neither TLS nor that header. `tls.test.mjs` covers both."),
   remoteHandshake: normalised("The `handshake` of another process's socket is a JSON copy.",
     "Only the handshakes of local sockets are recorded, because a process on a busy machine can respond too late."),
   dataSize: notGenerated("`socket.data` is stored as JSON of at most 4,096 bytes.", "Larger data needs one process and no recovery."),
