@@ -53,12 +53,18 @@ static: $(if $(GUIDED),$(GUIDE))
 	$(call build-static,$(if $(GUIDED),-C profile-use=$(GUIDE)))
 
 # An instrumented build runs the benchmarks. Code that none of them reaches is optimised for size, so many are run.
+# On a busy machine, the instrumented nodes can shed a workload's requests or miss its deadline, so each has three attempts.
+TRAINING := fan_out rooms latency echo idle resume catch_up publishers doors upgrade
 $(GUIDE): Cargo.toml Cargo.lock $(shell find node/src node/*/src proto/src proto/proto -type f) | bench-program
 	@.ci/profdata --version >/dev/null
 	$(call build-static,-C profile-generate)
 	@rm -rf $(@D)
-	ulimit -n hard && LLVM_PROFILE_FILE=$(@D)/counts/%m.profraw ROOMCAST_BIN=$(STATIC_BIN) PEERS= RUNS=1 ATTEMPTS=1 PERIOD_S=1 \
-		ONLY=fan_out,rooms,latency,echo,idle,resume,catch_up,publishers,doors,upgrade $(TARGET)/release/bench >/dev/null
+	@ulimit -n hard && for workload in $(TRAINING); do \
+		for attempt in 1 2 3; do \
+			LLVM_PROFILE_FILE=$(@D)/counts/%m.profraw ROOMCAST_BIN=$(STATIC_BIN) PEERS= RUNS=1 ATTEMPTS=1 PERIOD_S=1 \
+				ONLY=$$workload $(TARGET)/release/bench >/dev/null && continue 2; \
+			echo "training: attempt $$attempt of $$workload failed" >&2; \
+		done; exit 1; done
 	.ci/profdata merge -o $@ $(@D)/counts
 
 # The Dockerfile names this folder, so it does not depend on DIST.
