@@ -526,6 +526,17 @@ async fn a_broadcast_is_stored_once_even_if_its_sender_has_left() {
     stage.end().await;
 }
 
+/// A revoked client may have reconnected as a guest, whose disconnect can arrive first.
+async fn wait_for_disconnect_of(stage: &Stage, identity: &str) {
+    for count in 1..=2 {
+        let disconnects = stage.application.asked("disconnect", count).await;
+        if disconnects[count - 1].1["socket"]["identity"] == identity {
+            return;
+        }
+    }
+    panic!("the webhook received no disconnect of {identity}");
+}
+
 #[tokio::test]
 async fn a_revoked_users_waiting_events_are_dropped() {
     let stage = Stage::set().await;
@@ -534,17 +545,7 @@ async fn a_revoked_users_waiting_events_are_dropped() {
     stage.server.io().revoke(revocation).await.unwrap();
     client.close().await;
     release.notify_one();
-    // The client may have reconnected meanwhile, as a guest.
-    for count in 1..=2 {
-        let (_, last) = stage
-            .application
-            .asked("disconnect", count)
-            .await
-            .remove(count - 1);
-        if last["socket"]["identity"] == "ann" {
-            break;
-        }
-    }
+    wait_for_disconnect_of(&stage, "ann").await;
     assert_eq!(stage.application.asked("event", 1).await.len(), 1);
     assert_eq!(stored_events(&stage).await, 0);
     stage.end().await;
@@ -564,16 +565,8 @@ async fn a_revoked_users_event_is_not_retried() {
     stage.server.io().revoke(revocation).await.unwrap();
     let before = application.asked("event", 1).await.len();
     client.close().await;
-    // The disconnect follows the event's last attempt. The client may have reconnected as a guest.
-    for count in 1..=2 {
-        let (_, last) = application
-            .asked("disconnect", count)
-            .await
-            .remove(count - 1);
-        if last["socket"]["identity"] == "ann" {
-            break;
-        }
-    }
+    // The disconnect follows the event's last attempt.
+    wait_for_disconnect_of(&stage, "ann").await;
     // One attempt may have been on its way.
     assert!(application.asked("event", 1).await.len() <= before + 1);
     stage.end().await;

@@ -35,16 +35,15 @@ use super::lease::Lease;
 use super::pending::PendingBatches;
 use super::result::OperationError;
 use super::submissions::Submission;
-use super::window::bytes_within;
+use super::window::{SMALL_BATCH_BYTES, bytes_within};
 
 /// How long a batch may be in flight without an outcome before its link is checked, in addition to
 /// the two round trips that it needs: one to the leader, and one from the leader to a quorum.
 const RESEND_AFTER: Duration = Duration::from_millis(700);
 /// The pause before resending after a rejection.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// A batch of this size never needs a grant.
-const SMALL_BATCH_BYTES: usize = 64 * 1024;
-/// Nor does a batch that the log has recently committed in this time, apart from round trips.
+/// A batch needs no grant if the log has recently committed as much in this time, apart from round
+/// trips.
 const PROMPT: Duration = Duration::from_millis(50);
 /// How long a measured speed counts as recent.
 const SPEED_LASTS: Duration = Duration::from_secs(1);

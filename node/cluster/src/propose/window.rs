@@ -18,9 +18,11 @@ const TARGET: Duration = Duration::from_millis(200);
 /// Added to every measured limit. It makes the limits of competing leaders converge. Each
 /// lane of each leader can queue this much however slow the disks are, so it must be small.
 const BYTES_MIN: usize = 64 * 1024;
-/// The least room for a group's batches without a grant: two of 64 KiB from each of three nodes.
+/// A batch of this size never needs a grant.
+pub(super) const SMALL_BATCH_BYTES: usize = 64 * 1024;
+/// The least room for a group's batches without a grant: two small ones from each of three nodes.
 /// With less, these batches wait for one commit after another, and quiet namespaces wait with them.
-const DIRECT_BYTES_MIN: usize = 3 * limits::BATCHES_IN_FLIGHT_MAX * 64 * 1024;
+const DIRECT_BYTES_MIN: usize = 3 * limits::BATCHES_IN_FLIGHT_MAX * SMALL_BATCH_BYTES;
 
 /// The window of all groups that this node leads.
 #[derive(Debug)]
