@@ -13,7 +13,7 @@ x-settings: &settings
   ROOMCAST_INITIAL_CLUSTER: 1=node1:5000,2=node2:5000,3=node3:5000
 
 x-node: &node
-  image: ${ROOMCAST_IMAGE:-roomcast:0.4.0}
+  image: ${ROOMCAST_IMAGE:-roomcast:0.5.0}
   command: [serve]
   read_only: true
   restart: unless-stopped

@@ -17,6 +17,7 @@ UNTAGGED = {
     "b9a3b6e2fd4ae02bcb871fe7894d2af546a0348c": "0.1.0",
     "4845316d7cebcfde0d914c05b619f9f36f64760f": "0.2.0",
     "6f87ef004f370b0354497921edd962078c44235f": "0.3.0",
+    "3aecb68e8fa42567719d53c2faf08e9cf47e37bb": "0.4.0",
 }
 # Each pattern finds the places in a file that state the version.
 VERSIONS = {

@@ -39,7 +39,7 @@ schemas.schema_contents = lru_cache(maxsize=None)(schemas.schema_contents)
 CHART = Path(__file__).resolve().parent.parent
 RELEASE, NAMESPACE = "rel", "rooms"
 # Add each version when it is released.
-RELEASED_VERSIONS = {"0.1.0", "0.2.0", "0.3.0"}
+RELEASED_VERSIONS = {"0.1.0", "0.2.0", "0.3.0", "0.4.0"}
 VALUES = [None, *sorted((CHART / "ci").glob("*-values.yaml"))]
 
 # What must be refused, and a word of the reason that the reader must get.

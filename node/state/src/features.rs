@@ -7,7 +7,7 @@
 pub const COMMAND_VERSION: u32 = 1;
 
 /// The highest feature level that this build understands.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// Behaviour that older builds lack. Apply ignores a feature's fields until the group has it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
