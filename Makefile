@@ -94,7 +94,7 @@ include $(patsubst %,.ci/make/%.mk,examples lint test browser search bench insta
 
 ##@ Main targets
 
-.PHONY: help run example build check fix generate test test-ci cluster sim bench docs examples verify release releases unit
+.PHONY: help run example build check fix generate test test-ci cluster sim bench docs examples verify release unit
 
 help:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -133,7 +133,7 @@ test-ci: ## Run the part of test-all that every change must pass
 	@.ci/prerequisites
 	@node .ci/test/run.mjs test-ci
 
-cluster: test-programs old-releases interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
+cluster: test-programs interop ## Tests with real nodes, real clients and kill -9; ONLY=resume:: selects tests
 	@$(RUST_TESTS) anyCluster $(ONLY)
 
 sim: sim-program ## Simulate a cluster with faults; SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
@@ -150,6 +150,5 @@ docs: $(VENV)/ready ## Build the documentation site, with search, in dist/site
 examples: test-manual
 verify: lint-all
 release: bench-binaries
-releases: old-releases
 unit: script-tests
 	$(UNIT)

@@ -14,13 +14,12 @@ restarts: bench-binaries $(INTEROP)/node_modules ## Measure how restarts and a k
 flood: bench-binaries ## Measure how an abusive customer affects the others; LIMITS=off disables rate limits
 	ROOMCAST_BIN=$(RELEASE_BIN) $(TARGET)/release/bench flood
 
-counts: $(if $(TESTED),,release-binary) ## Count instructions, allocations, system calls and peer messages per operation, beside the releases; TESTED names binaries
+counts: $(if $(TESTED),,release-binary) ## Count instructions, allocations, system calls and peer messages per operation; TESTED names binaries
 	@[ "$(PASS)" = native ] || .ci/need "valgrind --version" valgrind
 	@[ "$(PASS)" = callgrind ] || .ci/need "perf --version && ss -V" linux-perf iproute2
 	@.ci/need "python3 --version" python3
-	@$(if $(TESTED),,export RELEASED_PROFILE=release ROOMCAST_RELEASED_BIN= && older=$$(.ci/released 4845316) && newer=$$(.ci/released) &&) \
-		exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
-		$(if $(filter-out 0,$(JSON)),--json) $(or $(TESTED),"$$older" "$$newer" "$(RELEASE_BIN)")
+	@exec python3 -B $(COUNTS)/run.py $(ONLY:%=--only %) $(PASS:%=--pass %) $(PROFILES:%=--profiles %) $(PATIENT:%=--patient) \
+		$(if $(filter-out 0,$(JSON)),--json) $(or $(TESTED),"$(RELEASE_BIN)")
 
 figures: $(if $(TESTED),,release-binary) bench-program main-programs js-client peers $(VENV)/nats ## Measure for about 40 minutes, and rewrite the performance page and README's figures; TESTED names a binary, ONLY=failover repeats a part
 	@.ci/need "valgrind --version && perf --version && ss -V" valgrind linux-perf iproute2

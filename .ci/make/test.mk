@@ -3,16 +3,16 @@
 ##@ Further tests
 
 .PHONY: test-all test-manual python python-versions web backends publishers chart e2e-k8s autobahn guard sim-check main-programs test-programs main-tests \
-	local-tests search-tests cluster-suite cluster-extras upgrade-tests portable-tests doc-tests script-tests old-releases sim-program
+	local-tests search-tests cluster-suite cluster-extras portable-tests doc-tests script-tests sim-program
 
 test-all: ## Run every test and check that `make test` omits; STRICT=1 turns a skipped test into a failure
 	@.ci/prerequisites
 	@node .ci/test/run.mjs test-all
 
-test-manual: test-programs old-releases interop ## Execute the manual's code blocks; PAGES=docs/guides/networking.md selects pages, TIMES=10 repeats them
+test-manual: test-programs interop ## Execute the manual's code blocks; PAGES=docs/guides/networking.md selects pages, TIMES=10 repeats them
 	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
 	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
-	ROOMCAST_RELEASED_BIN=$$(.ci/released) RUST_EXAMPLES=$(TARGET)/debug/examples BENCH_BIN=$(TARGET)/debug/roomcast-bench \
+	RUST_EXAMPLES=$(TARGET)/debug/examples BENCH_BIN=$(TARGET)/debug/roomcast-bench \
 		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(TESTED_BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
@@ -46,7 +46,7 @@ generated-clients: $(if $(PREBUILT),,build) $(GENERATORS)/ready ## Generate Go a
 chart: build $(VENV)/ready ## Check the Helm chart with a real Helm, against the binary's own flags
 	ROOMCAST_BIN=$(BIN) $(VENV)/bin/python helm/check
 
-e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE and OLD_IMAGE: upgrades, drains, lost pods (helm/e2e)
+e2e-k8s: ## Try the chart on the cluster of KUBECONFIG, with IMAGE: restarts, drains, lost pods (helm/e2e)
 	helm/e2e
 
 # The suite runs only on Python 2.7, which Debian no longer ships.
@@ -84,9 +84,6 @@ cluster-suite: test-programs packages balancers
 cluster-extras: test-programs interop
 	@$(RUST_TESTS) extras
 
-upgrade-tests: test-programs old-releases packages
-	@$(RUST_TESTS) upgrades
-
 portable-tests: test-programs js-client
 	@FORCE_PORTABLE=1 $(RUST_TESTS) portable
 
@@ -97,10 +94,6 @@ script-tests: $(NODE_BACKEND)/dist/ready
 	node --test .ci/test/*.test.mjs
 	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox,host}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
-
-# A release that is not in the Git history is no error here. The tests that need it report that they were skipped.
-old-releases: build
-	@for release in newest 4845316 b9a3b6e; do .ci/released $$release || [ $$? = 3 ] || exit 1; done
 
 sim-program:
 	@.ci/reuse "$(TARGET)" "$(OPTIMISED)"

@@ -17,8 +17,6 @@ const PROCESS_MS_MAX = 20 * 60_000;
 const PROGRAMS_AT_A_TIME = 2;
 /** Integration tests start whole nodes. Unit tests mostly wait, so more of them run at a time. */
 const INTEGRATION_THREADS = 2;
-/** A function with this reason for being ignored is a tool, not a test. */
-const TOOL = "a step of making a release";
 
 const { CLUSTER_THREADS = "4", UNIT_THREADS = "6", STRICT } = process.env;
 const [file, set, filter = ""] = process.argv.slice(2);
@@ -47,7 +45,7 @@ async function listTests() {
     const common = { executable, cwd: dirname(manifest), program: target.name, isUnit: target.kind.includes("lib") };
     for (const name of await list()) tests.push({ ...common, name, reason: reasons.get(name) });
   }
-  return tests.filter((test) => test.reason !== TOOL);
+  return tests;
 }
 
 /**

@@ -1,4 +1,4 @@
-// The sets of Rust tests. Each test is in exactly one of `main`, `local`, `searches`, `clusters`, `extras` and `upgrades`.
+// The sets of Rust tests. Each test is in exactly one of `main`, `local`, `searches`, `clusters` and `extras`.
 
 import { readFileSync } from "node:fs";
 import { URL } from "node:url";
@@ -50,9 +50,6 @@ const PLATFORM_SUBJECTS = /^(os|process|disk::real|storage|dev)::|^restart::sess
 export const startsCluster = (test) => ["cluster", "official_client"].includes(test.program);
 
 /** @param {Test} test */
-const isUpgrade = ({ reason = "" }) => reason.includes("an earlier release");
-
-/** @param {Test} test */
 function isMain({ program, isUnit, name }) {
   if (program === "cluster") return MAIN_CLUSTER_TESTS.includes(name);
   return (isUnit || MAIN_PROGRAMS.includes(program)) && !SLOW.some((pattern) => pattern.test(`${program} ${name}`));
@@ -68,7 +65,6 @@ function isNightly({ program, name, reason = "" }) {
 function setOf(test) {
   if (isMain(test)) return "main";
   if (!startsCluster(test)) return isNightly(test) ? "searches" : "local";
-  if (isUpgrade(test)) return "upgrades";
   return isNightly(test) ? "extras" : "clusters";
 }
 
@@ -79,7 +75,6 @@ export const SETS = {
   searches: (test) => setOf(test) === "searches",
   clusters: (test) => setOf(test) === "clusters",
   extras: (test) => setOf(test) === "extras",
-  upgrades: (test) => setOf(test) === "upgrades",
   portable: (test) => PLATFORM_SUBJECTS.test(test.name),
   anyCluster: startsCluster,
 };

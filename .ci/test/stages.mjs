@@ -53,13 +53,11 @@ const ALL = [
     optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),
     optimised({ target: "cluster-suite", about: "cluster tests, including those of every promise and the released data" }),
     optimised({ target: "cluster-extras", about: "long cluster tests and rarer clients", after: ["rust-client"], nightly: true }),
-    optimised({ target: "test-manual", about: "the manual's examples", after: ["rust-client", "old-releases"], nightly: true }),
+    optimised({ target: "test-manual", about: "the manual's examples", after: ["rust-client"], nightly: true }),
     optimised({ target: "generated-clients", about: "Go and Python clients from the OpenAPI document", nightly: true }),
-    optimised({ target: "upgrade-tests", about: "clusters with earlier releases", after: ["old-releases"], nightly: true }),
   ],
   [
     { target: "sim-program", about: "compile the simulation and an optimised node", after: BUILT, prepares: true },
-    { target: "old-releases", about: "compile the earlier releases", after: BUILT, prepares: true, nightly: true },
   ],
   [
     { target: "packages", about: "install from npm and PyPI", flags: ["-j3"], prepares: true },

@@ -30,12 +30,11 @@ jobs:
         .tools/npm-cache
         target/debug
         target/optimised
-        target/released
         cluster-tests/interop/rust_socketio/target
     steps:
       - uses: actions/checkout@v6
         with:
-          # The version check and the rolling upgrade test need the earlier releases.
+          # The version check needs the earlier releases.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/rust
@@ -45,14 +44,14 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      # The cache has the dependencies and the binaries of earlier releases. A release is tested without it.
+      # The cache has the dependencies. A release is tested without it.
       - uses: actions/cache/restore@v4
         id: cache
         if: github.ref_type != 'tag'
         with:
           path: ${{ env.CACHED }}
           # costs.txt names the Rust version.
-          key: tests-${{ hashFiles('**/Cargo.lock', 'Cargo.toml', 'cluster-tests/sim/optimised.toml', '.ci/released', 'node/testdata/costs.txt') }}
+          key: tests-${{ hashFiles('**/Cargo.lock', 'Cargo.toml', 'cluster-tests/sim/optimised.toml', 'node/testdata/costs.txt') }}
           # A complete run starts empty if the key has changed, so that the cache does not grow.
           restore-keys: ${{ env.SCOPE != 'all' && 'tests-' || '' }}
       # The tests install system packages, create namespaces and mount file systems.

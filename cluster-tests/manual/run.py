@@ -120,7 +120,6 @@ def run_part(found: list[Step], binary: Path, isolation: list[str]) -> str | Non
             "HOME": str(folder / "home"),
             "REPOSITORY": str(ROOT),
             "RUST_EXAMPLES": os.environ.get("RUST_EXAMPLES", str(binary.parent / "examples")),
-            "RELEASED_BIN": os.environ.get("ROOMCAST_RELEASED_BIN", ""),
             "LANG": "C.UTF-8",
             "PYTHONUNBUFFERED": "1",
             "PYTHONDONTWRITEBYTECODE": "1",
@@ -160,12 +159,7 @@ def run_pages(pages: list[Path], binary: Path, isolation: list[str], jobs: int =
         except (PageError, OSError) as error:
             failures.append(f"{error}\n")
             continue
-        for part in filter(None, found):
-            needs_release = any("RELEASED_BIN" in step.text for step in part)
-            if needs_release and not os.environ.get("ROOMCAST_RELEASED_BIN"):
-                print(f"SKIPPED: the last release is not in the Git history ({os.path.relpath(page, ROOT)})")
-            else:
-                runnable.append(part)
+        runnable += filter(None, found)
     with ThreadPoolExecutor(jobs if isolation else 1) as pool:
         failures += filter(None, pool.map(lambda part: run_part(part, binary, isolation), runnable))
     return failures

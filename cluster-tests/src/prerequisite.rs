@@ -1,7 +1,7 @@
 //! Finds what a test needs in addition to Rust.
 //!
 //! Such a test has `#[ignore = "needs …"]`, so that `cargo test` passes in a fresh clone. A test
-//! never passes without running. It fails with one of the errors below, and `.ci/test/rust.mjs`
+//! never passes without running. It fails with an error from this module, and `.ci/test/rust.mjs`
 //! then reports it as skipped.
 
 use std::io;
@@ -34,12 +34,6 @@ pub fn installed(path: &str) -> io::Result<PathBuf> {
             "{path} is missing: `make interop`"
         ))),
     }
-}
-
-/// The error of a test that this checkout cannot run. It is a failure with `STRICT=1`.
-#[must_use]
-pub fn skipped(reason: &str) -> io::Error {
-    io::Error::other(format!("SKIPPED: {reason}"))
 }
 
 /// The error of a test that needs a capability which this platform or user lacks.

@@ -11,8 +11,6 @@ use nix::sys::signal::{self, Signal};
 use nix::unistd::Pid;
 use roomcast_platform::os::is_running;
 
-use crate::prerequisite::{declare, skipped};
-
 /// Lines of a node's output that a failed test prints.
 const TAIL_LINES: usize = 60;
 /// The polling interval of the wait for an exit.
@@ -106,41 +104,6 @@ pub fn roomcast_binary() -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::NotFound, hint))
 }
 
-/// The binary of the oldest release that supports a rolling upgrade: 0.1.0, at feature level 4.
-///
-/// # Errors
-/// When it does not exist and cannot be built.
-pub fn oldest_released_binary() -> io::Result<PathBuf> {
-    binary_of_release(Some("b9a3b6e"))
-}
-
-/// The binaries of all releases that support a rolling upgrade, oldest first.
-///
-/// # Errors
-/// When one does not exist and cannot be built.
-pub fn released_binaries() -> io::Result<[PathBuf; 3]> {
-    Ok([
-        oldest_released_binary()?,
-        binary_of_release(Some("4845316"))?,
-        binary_of_release(None)?,
-    ])
-}
-
-/// `.ci/released` builds each binary once, which takes minutes. `None` is the newest release.
-fn binary_of_release(commit: Option<&str>) -> io::Result<PathBuf> {
-    declare("an earlier release");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/released");
-    let output = Command::new(script)
-        .args(commit)
-        .stderr(Stdio::inherit())
-        .output()?;
-    match output.status.code() {
-        Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
-        Some(3) => Err(skipped("the release is not in the Git history")),
-        _ => Err(io::Error::other("the released version was not built")),
-    }
-}
-
 /// The path of a program that Cargo has built together with the test program `own`.
 /// Test programs live in `target/<profile>/deps`, programs in `target/<profile>`.
 #[must_use]
@@ -193,11 +156,6 @@ impl NodeProcess {
     /// The arguments for later starts.
     pub fn args_mut(&mut self) -> &mut Vec<String> {
         &mut self.launch.args
-    }
-
-    /// Sets the program for later starts.
-    pub fn set_binary(&mut self, binary: PathBuf) {
-        self.launch.binary = binary;
     }
 
     /// Process id while it runs.

@@ -1,5 +1,5 @@
-//! Fuzzes the HTTP API from the current OpenAPI document and from a released one. No request may
-//! cause a server error, and every response must match the document.
+//! Fuzzes the HTTP API from its OpenAPI document. No request may cause a server error, and every
+//! response must match the document.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-const RELEASED: &str = include_str!("../../released/6f87ef0/openapi.json");
 /// The default number of requests per operation. `make api-fuzz` uses more.
 const EXAMPLES: &str = "15";
 /// Fixed, so that runs are reproducible.
@@ -27,69 +26,70 @@ async fn responses_to_fuzzed_requests_conform_to_the_openapi_document() {
     let mut document: Value = serde_json::from_str(document).unwrap();
     allow_other_spellings(&mut document);
     close_objects(&mut document);
-    fuzz(&document.to_string(), "all").await;
-}
-
-/// That document forbids unknown fields. Requests that it forbids may be valid today.
-#[tokio::test]
-#[ignore = "needs Python packages"]
-async fn default_responses_conform_to_the_document_of_0_3_0() {
-    fuzz(RELEASED, "positive").await;
+    fuzz(&document.to_string()).await;
 }
 
 /// Adds the spellings that a node accepts, but the document omits. Otherwise the fuzzer would
-/// expect an error for them. The document of 0.3.0 has those of its own fields and parameters.
+/// expect an error for them.
 fn allow_other_spellings(document: &mut Value) {
-    let released: Value = serde_json::from_str(RELEASED).unwrap();
-    let (today, old) = (&mut document["components"], &released["components"]);
-    today["parameters"]["namespace"] = old["parameters"]["namespace"].clone();
-    today["parameters"]["afterSocket"] = old["parameters"]["afterSocket"].clone();
-    for (name, old) in old["schemas"].as_object().unwrap() {
-        let today = &mut today["schemas"][name];
-        if today.is_null() || name == "Key" {
-            *today = old.clone();
+    let allow = |name: &str, schema: &mut Value| {
+        let mut forms = other_spellings(name);
+        if !forms.is_empty() {
+            schema.as_object_mut().unwrap().remove("format");
+            forms.insert(0, schema.take());
+            *schema = json!({ "anyOf": forms });
         }
-        for (field, old) in old["properties"].as_object().into_iter().flatten() {
-            if today["additionalProperties"] == false {
-                today["properties"][field] = old.clone();
-            }
+    };
+    let allow_in_query = |parameter: &mut Value| {
+        if parameter["in"] == "query" {
+            let name = parameter["name"].as_str().unwrap().to_owned();
+            allow(&name, &mut parameter["schema"]);
         }
-    }
-    for (path, methods) in document["paths"].as_object_mut().unwrap() {
-        for (method, operation) in methods.as_object_mut().unwrap() {
-            let old = released["paths"][path][method]["parameters"].as_array();
-            let today = operation["parameters"].as_array_mut().unwrap().iter_mut();
-            for today in today.filter(|today| today["in"] == "query") {
-                let is_same = |old: &&Value| old["name"] == today["name"];
-                match old.into_iter().flatten().find(is_same) {
-                    Some(old) => *today = old.clone(),
-                    None => allow_as_new(&mut today["schema"]),
-                }
-            }
+    };
+    let shared = document["components"]["parameters"].as_object_mut();
+    shared.unwrap().values_mut().for_each(allow_in_query);
+    for methods in document["paths"].as_object_mut().unwrap().values_mut() {
+        for operation in methods.as_object_mut().unwrap().values_mut() {
+            let parameters = operation["parameters"].as_array_mut().unwrap();
+            parameters.iter_mut().for_each(allow_in_query);
         }
     }
     let schemas = document["components"]["schemas"].as_object_mut().unwrap();
-    let requests = schemas.iter_mut();
-    for (name, schema) in requests.filter(|(_, it)| it["additionalProperties"] == false) {
-        for (field, schema) in schema["properties"].as_object_mut().unwrap() {
-            if old["schemas"][name]["properties"][field].is_null() {
-                allow_as_new(schema);
-            }
+    let requests = schemas.values_mut();
+    for request in requests.filter(|schema| schema["additionalProperties"] == false) {
+        for (name, schema) in request["properties"].as_object_mut().unwrap() {
+            allow(name, schema);
         }
     }
 }
 
-/// Adds the other spellings to a value that 0.3.0 did not have.
-fn allow_as_new(schema: &mut Value) {
-    let named = |name| json!({ "$ref": format!("#/components/schemas/{name}") });
-    let other = match schema["type"].as_str() {
-        Some("boolean") => named("OtherSwitch"),
-        Some("integer") => named("OtherCount"),
-        _ if schema["$ref"] == named("Namespace")["$ref"] => named("OtherNamespace"),
-        _ => json!({ "type": "number" }),
-    };
-    schema.as_object_mut().unwrap().remove("format");
-    *schema = json!({ "anyOf": [schema.take(), other, named("Absent")] });
+/// The other spellings of a request's field or parameter (docs/reference/events.md).
+fn other_spellings(name: &str) -> Vec<Value> {
+    let absent = json!({ "enum": [null, ""] });
+    let number = json!({ "type": "number" });
+    let room = json!({ "type": ["string", "number"], "minLength": 1, "maxLength": 255 });
+    let rooms = json!({ "type": "array", "items": room, "maxItems": 1000 });
+    let text = json!({ "type": ["string", "number"] });
+    match name {
+        "namespace" => {
+            let pattern = r"^[^,\x00-\x1f\x7f-\x9f]+$";
+            vec![json!({ "type": "string", "pattern": pattern, "maxLength": 255 })]
+        }
+        "rooms" | "join" | "leave" => vec![rooms, room],
+        "except" => vec![rooms, room, absent],
+        "namespaces" => vec![json!({ "type": "array", "items": text }), text],
+        "event" | "key" | "identity" | "token" | "cluster_id" => vec![number],
+        "after" | "attachments" | "class" | "sender" | "socket" | "sort" => vec![absent],
+        "issued_through" | "last" | "limit" | "taken_ms" | "timeout_ms" => {
+            vec![json!({ "type": ["string", "null"], "pattern": r"^([0-9]+(\.0)?)?$" })]
+        }
+        "all" | "away" | "close" | "events" | "force" | "hash" | "lifecycle" | "own"
+        | "with_ack" => {
+            let switch = json!({ "enum": [0, 1, "0", "1", "true", "false", "True", "False"] });
+            vec![switch, absent]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Forbids unknown fields, so that a field that the document omits fails the test.
@@ -106,13 +106,12 @@ fn close_objects(schema: &mut Value) {
     }
 }
 
-/// `mode` is `positive` for valid requests only, or `all`.
-async fn fuzz(document: &str, mode: &str) {
+async fn fuzz(document: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let program = installed(".tools/venv/bin/schemathesis").unwrap();
     // With a token file, the node must reject requests that have no token.
     let tokens = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(tokens.path(), TOKEN).unwrap();
+    std::fs::write(tokens.path(), format!("fuzzer all {TOKEN}")).unwrap();
     let file = tokens.path().to_str().unwrap();
     let spec = ClusterSpec::new(1).flag("--api-token-file", file);
     let cluster = Cluster::start(&spec).await.unwrap();
@@ -124,7 +123,7 @@ async fn fuzz(document: &str, mode: &str) {
         .arg("--config-file")
         .arg(config)
         .args(["run", "openapi.json", "--url", &url])
-        .args(["--seed", SEED, "--mode", mode])
+        .args(["--seed", SEED, "--mode", "all"])
         .args([
             "--max-examples",
             &examples,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast::state::FEATURE_LEVEL as u64;
 /// The levels of the releases that support a rolling upgrade.
-pub(crate) const RELEASED_LEVELS: [u64; 3] = [4, 8, 9];
+pub(crate) const RELEASED_LEVELS: [u64; 4] = [4, 8, 9, 10];
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -117,8 +117,7 @@ impl Site {
         }
     }
 
-    /// Asks each member in turn to transfer group 0, because a node of the released version acts
-    /// only when it leads. Returns the leader afterwards.
+    /// Asks each member in turn to transfer group 0. Returns the leader afterwards.
     async fn transfer_first_group(&self, to: usize) -> Option<u64> {
         let id = self.operator.id(to);
         let args = ["transfer-leader", "--group", "0", "--to", &id.to_string()];

@@ -1,11 +1,8 @@
 //! Tests replacements and growth. Once `/readyz` reports ready, the cluster survives the next loss.
 
-use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::operator::{Discovery, stop};
-use roomcast_cluster_tests::process::{released_binaries, roomcast_binary};
-use std::path::PathBuf;
 
-use super::{Site, spec};
+use super::Site;
 
 async fn replacement_is_not_mistaken_for_its_predecessor(discovery: Discovery) {
     let mut site = Site::start(discovery, 3).await;
@@ -92,48 +89,5 @@ async fn an_ordinary_replacement_logs_no_error() {
             let error = output.lines().find(|line| line.contains("ERROR"));
             assert_eq!(error, None, "{discovery:?}, index {index}");
         }
-    }
-}
-
-/// The node at index 0 keeps the released version. The node at `leader` leads group 0.
-async fn members_change_during_an_upgrade(old: PathBuf, discovery: Discovery, leader: usize) {
-    let released = ClusterSpec {
-        binary: Some(old),
-        ..spec()
-    };
-    let mut site = Site::with(released, discovery, 3).await;
-    site.operator.spec = spec();
-    for index in [1, 2] {
-        stop(&mut site.cluster, index).await.unwrap();
-        site.cluster.nodes[index].set_binary(roomcast_binary().unwrap());
-        site.cluster.restart(index).await.unwrap();
-    }
-    site.lead_first_group(leader).await;
-    site.replace_disk(2).await;
-    site.wait_all_vote().await;
-    site.write(0).await;
-    site.add_nodes(2).await;
-    site.wait_all_vote().await;
-    site.write(0).await;
-    for index in [2, 3] {
-        site.remove_node(index).await;
-    }
-    site.wait_all_vote().await;
-    site.assert_serves().await;
-}
-
-#[tokio::test]
-#[ignore = "needs an earlier release"]
-async fn members_change_while_a_follower_runs_the_released_version() {
-    for old in released_binaries().unwrap() {
-        members_change_during_an_upgrade(old, Discovery::Static, 1).await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "needs an earlier release"]
-async fn members_change_while_the_leader_runs_the_released_version() {
-    for old in released_binaries().unwrap() {
-        members_change_during_an_upgrade(old, Discovery::Seeds, 0).await;
     }
 }

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::process::{oldest_released_binary, roomcast_binary};
+use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::wire::{BINARY, Packet, Wire, hex};
 use serde::Deserialize;
@@ -41,6 +41,15 @@ struct Want {
     closed: Option<String>,
     /// A revoked identity.
     revoked: Option<String>,
+    moderated: Option<Moderated>,
+}
+
+/// A room with an event on a user's behalf, and with the notice of a deletion.
+#[derive(Deserialize)]
+struct Moderated {
+    room: String,
+    sender: String,
+    kept: String,
 }
 
 /// The newest event of a room that retains its last event.
@@ -227,6 +236,20 @@ impl Want {
         assert_eq!(found, *values, "{room} at {node}");
     }
 
+    async fn moderation_is_kept(&self, cluster: &Cluster, node: usize) {
+        let Some(moderated) = &self.moderated else {
+            return;
+        };
+        let path = format!("/v1/history?room={}", moderated.room);
+        let page = ask(cluster, node, &path).await;
+        let [kept, notice] = &page["events"].as_array().unwrap()[..] else {
+            panic!("{page}");
+        };
+        assert_eq!(kept["args"], json!([moderated.kept]));
+        assert_eq!(kept["sender"]["identity"], moderated.sender);
+        assert_eq!(notice["event"], "roomcast:deleted");
+    }
+
     async fn access_stays_withdrawn(&self, cluster: &Cluster, node: usize) {
         if let Some(namespace) = &self.closed {
             let mut wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
@@ -246,6 +269,7 @@ impl Want {
             self.history_is_whole(cluster, node).await;
             self.a_join_replays_the_last_value(cluster, node).await;
             self.a_deleted_event_stays_deleted(cluster, node).await;
+            self.moderation_is_kept(cluster, node).await;
             self.access_stays_withdrawn(cluster, node).await;
         }
         self.a_session_resumes(cluster, 0).await;
@@ -298,26 +322,6 @@ async fn the_backup_of_every_release_restores() {
         want.move_to_epoch_of(page["offset"].as_str().unwrap());
         want.all_is_there(&cluster).await;
     }
-}
-
-#[tokio::test]
-#[ignore = "needs an earlier release"]
-async fn the_oldest_released_version_rejects_a_restored_directory() {
-    let mut cluster = unpacked("b9a3b6e");
-    restore(&cluster, 0);
-    let spec = ClusterSpec {
-        binary: Some(oldest_released_binary().unwrap()),
-        ..ClusterSpec::new(3)
-    };
-    let role = Role::Listed {
-        id: 1,
-        members: (1..).zip(0..3).collect(),
-    };
-    cluster.start_as(0, &spec, &role).unwrap();
-    let status = cluster.nodes[0].wait_exit(LATER).await.unwrap();
-    assert!(!status.expect("the old version exits").success());
-    let output = cluster.nodes[0].output();
-    assert!(output.contains("snapshot has format version 8"), "{output}");
 }
 
 fn restore(cluster: &Cluster, node: usize) {

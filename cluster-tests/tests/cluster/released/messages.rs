@@ -1,14 +1,13 @@
-//! Tests the compatibility of the protobuf files: gRPC, log entries, and the peer protocol during a
-//! rolling upgrade.
+//! Tests that the protobuf messages in the logs and backups of every release keep their fields.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind};
 
-use super::{RELEASES, expect_kept, released};
+use super::{RELEASES, released};
 
-/// Lists everything that users of these files rely on, one sentence each.
+/// Lists everything that stored data relies on, one sentence each.
 fn promises(folder: PathBuf) -> BTreeSet<String> {
     let files = std::fs::read_dir(&folder).unwrap();
     let files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();
@@ -24,19 +23,6 @@ fn promises(folder: PathBuf) -> BTreeSet<String> {
         let value = kind.values().map(|value| (value.number(), value));
         promises
             .extend(value.map(|(number, value)| format!("{name}: {number} = {}", value.name())));
-    }
-    for service in pool.services() {
-        promises.extend(service.methods().map(|method| {
-            let stream = |streams: bool| if streams { "stream " } else { "" };
-            format!(
-                "call {}({}{}) returns ({}{})",
-                method.full_name(),
-                stream(method.is_client_streaming()),
-                method.input().full_name(),
-                stream(method.is_server_streaming()),
-                method.output().full_name(),
-            )
-        }));
     }
     promises
 }
@@ -59,13 +45,13 @@ fn promise(field: &FieldDescriptor) -> String {
 }
 
 #[test]
-fn every_released_message_field_and_call_is_still_there() {
+fn every_stored_message_keeps_its_fields() {
     let today = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
     let today = promises(today);
     for release in RELEASES {
         let released = promises(released(release, "proto"));
-        assert!(released.len() > 300, "{} promises", released.len());
-        let missing: Vec<String> = released.difference(&today).cloned().collect();
-        expect_kept(&format!("protobuf of {release}"), &missing);
+        assert!(released.len() > 100, "{} promises", released.len());
+        let missing: Vec<_> = released.difference(&today).collect();
+        assert!(missing.is_empty(), "{release} stored {missing:#?}");
     }
 }

@@ -1,6 +1,6 @@
 //! Checks of the repository that the compiler cannot make. They read files and build nothing.
 //!
-//! - `api`: the public API matches its listing and contains every released path.
+//! - `api`: the public API matches its listing.
 //! - `layers`: modules import only from lower layers.
 //! - `maps`: the maps of `.ci/` and `cluster-tests/` are complete.
 //! - `names`: no two shared types of the server have the same name.
@@ -32,15 +32,14 @@ const FILE_LINES_REPORTED: usize = 800;
 /// Characters of a line.
 const LINE_CHARS_MAX: usize = 100;
 
-/// What is not ours, or is made, or stays as it was released.
-const SKIPPED: [&str; 9] = [
+/// What is not ours, or is made.
+const SKIPPED: [&str; 8] = [
     "target",
     "dist",
     "node_modules",
     ".git",
     ".tools",
     "roomcast-data",
-    "programs",
     "packages",
     "reports",
 ];

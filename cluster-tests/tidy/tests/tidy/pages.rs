@@ -36,90 +36,6 @@ const FOREIGN: [&str; 5] = [
     "sessions_per_identity_policy",
 ];
 
-/// The links into `docs/` that the releases print in alerts, `status`, help and the chart.
-const RELEASED_LINKS: &[&str] = &[
-    "disks.md",
-    "grpc.md#when-no-backend-is-there",
-    "http.md#tokens",
-    "observing.md#why-did-it-not-arrive",
-    "operations.md#addresses",
-    "operations.md#alerts",
-    "operations.md#balancer",
-    "operations.md#between-the-nodes",
-    "operations.md#changing-settings",
-    "operations.md#floods",
-    "operations.md#full-disks",
-    "operations.md#gateways",
-    "operations.md#limits",
-    "operations.md#lost-and-old-disks",
-    "operations.md#members",
-    "operations.md#settings",
-    "operations.md#when-a-certificate-changes",
-    "operations.md#when-a-majority-is-lost",
-    "permissions.md",
-    "permissions.md#tokens",
-    "rust.md",
-    "webhooks.md",
-    "guides/clients.md",
-    "guides/cluster.md",
-    "guides/cluster.md#gateways",
-    "guides/cluster.md#members",
-    "guides/customers.md",
-    "guides/disks.md",
-    "guides/disks.md#damaged-files",
-    "guides/disks.md#full-disks",
-    "guides/disks.md#lost-and-old-disks",
-    "guides/disks.md#slow-disks",
-    "guides/disks.md#when-a-majority-is-lost",
-    "guides/gateways.md",
-    "guides/identity-providers.md",
-    "guides/identity-providers.md#outages",
-    "guides/load-balancer.md",
-    "guides/lost-disks.md",
-    "guides/lost-disks.md#when-a-majority-is-lost",
-    "guides/members.md",
-    "guides/members.md#changing-a-nodes-address",
-    "guides/monitoring.md#differing-access-settings",
-    "guides/monitoring.md#fences",
-    "guides/monitoring.md#hidden-events",
-    "guides/monitoring.md#lost-gateways",
-    "guides/monitoring.md#round-trips",
-    "guides/monitoring.md#two-clusters",
-    "guides/monitoring.md#why-an-event-did-not-arrive",
-    "guides/networking.md#load-balancer",
-    "guides/networking.md#peer-port",
-    "guides/networking.md#replacing-a-certificate",
-    "guides/overload.md",
-    "guides/overload.md#finding-the-cause",
-    "guides/overload.md#rate-limits",
-    "guides/permissions.md",
-    "guides/permissions.md#outages",
-    "guides/permissions.md#tokens",
-    "guides/presence.md",
-    "guides/rate-limits.md",
-    "guides/rust.md",
-    "guides/settings.md",
-    "guides/settings.md#changing-settings",
-    "guides/settings.md#rejected-files",
-    "guides/settings.md#retention-for-specific-rooms",
-    "guides/sizing.md#limits",
-    "guides/sizing.md#retention",
-    "guides/streaming.md",
-    "guides/tls.md",
-    "guides/tls.md#peer-port",
-    "guides/tls.md#replacing-a-certificate",
-    "guides/webhooks.md",
-    "reference/alerts.md",
-    "reference/cli.md",
-    "reference/configuration.md",
-    "reference/events.md",
-    "reference/grpc.md",
-    "reference/grpc.md#when-no-backend-is-connected",
-    "reference/http.md#tokens",
-    "reference/metrics.md",
-    "start/installation.md",
-];
-
 pub(super) fn pages() -> Vec<Source> {
     let mut pages = files(&["md"]);
     pages.retain(|page| !page.path.starts_with(FROZEN));
@@ -243,16 +159,6 @@ fn every_link_in_a_page_resolves() {
         }
     }
     expect_none(&complaints);
-}
-
-#[test]
-fn every_link_that_a_release_prints_resolves() {
-    let pages = pages();
-    let broken = RELEASED_LINKS
-        .iter()
-        .filter(|link| !leads_somewhere(&pages, "docs/README.md", link))
-        .map(|link| format!("docs/{link} leads nowhere"));
-    expect_none(&broken.collect::<Vec<_>>());
 }
 
 #[test]

@@ -19,8 +19,6 @@ pub(super) struct Export {
     pub(super) signature: String,
     /// Whether `#[doc(hidden)]` is on the item or on the way to it.
     pub(super) is_hidden: bool,
-    /// Whether a new field or variant would break programs.
-    pub(super) is_exhaustive: bool,
     /// Whether the same member was already found under another path of its type.
     pub(super) is_repeated: bool,
 }
@@ -34,7 +32,6 @@ struct Definition {
     root: Id,
     signature: String,
     is_private: bool,
-    is_exhaustive: bool,
     /// For a type alias: the path of the aliased type.
     alias: Option<Vec<String>>,
     /// Fields, variants, methods and implemented traits.
@@ -173,11 +170,10 @@ fn describe(item: &Item) -> Option<(&[Attribute], &Visibility, &syn::Ident, Defi
         }
         Item::Struct(i) => {
             found.members = fields(&i.fields, false).collect();
-            found.is_exhaustive = found.members.len() == i.fields.len();
             (&i.attrs, &i.vis, &i.ident, "struct".to_owned())
         }
         Item::Enum(i) => {
-            (found.members, found.is_exhaustive) = (variants(i), true);
+            found.members = variants(i);
             (&i.attrs, &i.vis, &i.ident, "enum".to_owned())
         }
         Item::Trait(i) => {
@@ -190,7 +186,6 @@ fn describe(item: &Item) -> Option<(&[Attribute], &Visibility, &syn::Ident, Defi
     found.is_private = !is_public(visibility);
     found.members.extend(derived(attrs));
     if has_attribute(attrs, "non_exhaustive") {
-        found.is_exhaustive = false;
         found.signature.push_str(", non-exhaustive");
     }
     Some((attrs, visibility, name, found))
@@ -372,12 +367,10 @@ impl Surface {
                     ..member.clone()
                 }));
                 modules.push_back((path.clone(), is_hidden, id));
-                let (signature, is_exhaustive) = (item.signature.clone(), item.is_exhaustive);
                 exports.push(Export {
                     path,
-                    signature,
+                    signature: item.signature.clone(),
                     is_hidden,
-                    is_exhaustive,
                     is_repeated: false,
                 });
             }

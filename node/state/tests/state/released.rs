@@ -58,7 +58,7 @@ fn hash_of_workload(level: u32, before_step: impl Fn(&mut Group, usize)) -> u128
     hash
 }
 
-/// A different hash means that a cluster of mixed versions would diverge.
+/// A different hash means that a stored log would be replayed differently.
 #[test]
 fn released_levels_keep_their_state_hashes() {
     let expected = [
@@ -103,6 +103,50 @@ fn the_features_of_level_9_keep_their_state_hashes() {
     let expected = [
         0x420a586f8863a57b4eaf42f71afc574f,
         0x976950e7e2ed4ed21aed1ef4bdc6b623,
+    ];
+    assert_eq!(hashes, expected, "{hashes:#x?}");
+}
+
+/// Adds memory budgets, stored removals, trials, ordered publishes, notices, statuses, exact
+/// revocations and lost writes.
+fn features_of_level_10(group: &mut Group, step: usize) {
+    features_of_level_9(group, step);
+    let index = group.index + 1;
+    group.ops(&[
+        &format!("publish s2#1 / to=r7 key=first{step} x"),
+        &format!("publish s2#1 / to=r7 after=first{} x", step + step % 2),
+    ]);
+    let operations = match step % 12 {
+        0 => "sockets-join / to=@s1 r7".to_owned(),
+        2 => format!("trial s1#1 event={index}.0 attempts=2"),
+        4 => format!("publish server / to=r7 deletes=7:{index}.0 x"),
+        6 => "sockets-leave / to=@s1 r7".to_owned(),
+        8 => format!("set-status s2#1 {step}"),
+        10 => format!("revoke identity=eve issued={step} for=9000 exact=yes"),
+        _ => "fence close /org-3*".to_owned(),
+    };
+    group.ops(&[&operations]);
+    match step {
+        200 => group.line("memory 900000 own=20000 sessions=5000"),
+        470 => group.line(&format!("epoch 9 through={index} loss=1")),
+        _ => {}
+    }
+}
+
+#[test]
+fn the_features_of_level_10_keep_their_state_hashes() {
+    let plain = hash_of_workload(10, |_, _| {});
+    let from_the_start = hash_of_workload(10, features_of_level_10);
+    let after_an_upgrade = hash_of_workload(9, |group, step| match step {
+        ..130 => features_of_level_9(group, step),
+        130 => group.line("level 10"),
+        _ => features_of_level_10(group, step),
+    });
+    let hashes = [plain, from_the_start, after_an_upgrade];
+    let expected = [
+        0x260c18922369cd5b4ce8137a3c428f11,
+        0x4f90d69ee4a0d7faedf2f53e6ba9ee2c,
+        0x493dbfa75af75929c072c7fe156e49e6,
     ];
     assert_eq!(hashes, expected, "{hashes:#x?}");
 }

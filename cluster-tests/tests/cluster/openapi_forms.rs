@@ -1,11 +1,11 @@
-//! Tests that the OpenAPI document avoids the forms that broke the clients generated from 0.3.0's.
+//! Tests that the OpenAPI document avoids the forms that break generated clients.
 //! `make generated-clients` runs the generators themselves.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::http_api::{TODAY, document};
+const DOCUMENT: &str = include_str!("../../../node/src/api/http/json/openapi.json");
 
 /// Names each form that generators mishandle, with its location.
 fn collect(at: &str, schema: &Value, found: &mut Vec<(&'static str, String)>) {
@@ -57,13 +57,51 @@ fn faults(document: &Value) -> Vec<(&'static str, String)> {
 
 #[test]
 fn the_document_has_only_forms_that_generators_handle() {
-    assert_eq!(faults(&serde_json::from_str(TODAY).unwrap()), []);
+    assert_eq!(faults(&serde_json::from_str(DOCUMENT).unwrap()), []);
 }
 
 #[test]
-fn the_check_finds_the_faults_of_0_3_0() {
-    let found = faults(&document("6f87ef0"));
+fn the_check_finds_each_form() {
+    let found = faults(&json!({
+        "a": { "type": ["string", "number"] },
+        "b": { "oneOf": [] },
+        "c": { "type": "array" },
+        "d": { "type": "integer" },
+        "e": { "type": "object", "properties": { "f": true } },
+    }));
     let kinds: BTreeSet<&str> = found.iter().map(|(fault, _)| *fault).collect();
-    let expected = BTreeSet::from(["union", "oneOf", "no items", "32 bits"]);
-    assert!(kinds.is_superset(&expected), "{kinds:?}");
+    assert_eq!(kinds.len(), 6, "{kinds:?}");
+}
+
+/// Collects the object schemas below `value`, by their location after references are resolved.
+fn objects<'a>(document: &'a Value, at: &str, value: &'a Value) -> Vec<(String, &'a Value)> {
+    let named = value["$ref"].as_str();
+    let value = named.map_or(value, |name| document.pointer(&name[1..]).unwrap());
+    let mut found = Vec::new();
+    if value["properties"].is_object() {
+        found.push((at.to_owned(), value));
+    }
+    for (key, child) in value.as_object().into_iter().flatten() {
+        found.extend(objects(document, &format!("{at}/{key}"), child));
+    }
+    for (index, child) in value.as_array().into_iter().flatten().enumerate() {
+        found.extend(objects(document, &format!("{at}/{index}"), child));
+    }
+    found
+}
+
+/// A later version can then add fields without breaking generated clients.
+#[test]
+fn response_schemas_allow_unknown_fields() {
+    let document: Value = serde_json::from_str(DOCUMENT).unwrap();
+    let mut found = Vec::new();
+    for (path, methods) in document["paths"].as_object().unwrap() {
+        for (method, operation) in methods.as_object().unwrap() {
+            let at = format!("{method} {path}");
+            found.extend(objects(&document, &at, &operation["responses"]));
+        }
+    }
+    assert!(found.len() > 100, "the responses were not found");
+    found.retain(|(_, object)| object["additionalProperties"] != true);
+    assert!(found.is_empty(), "{found:#?}");
 }
