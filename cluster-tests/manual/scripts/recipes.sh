@@ -1,7 +1,7 @@
 # Hidden set-up and assertions for docs/guides/recipes.md.
 
 ### notifications-set-up
-# With a short default minimum, a test can show that the room rule is in effect.
+# With a short minimum, a test can show that the room rule is in effect.
 export ROOMCAST_RETENTION_MIN=1s
 reader=$(openssl rand -hex 32)
 echo "reader read $reader" >> api-tokens

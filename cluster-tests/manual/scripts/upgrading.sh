@@ -2,3 +2,7 @@
 
 ### rolling-restart
 for n in 1 2 3; do practice_history $n before; done
+
+### upgrading
+roomcast backup verify before-upgrade.backup
+for n in 1 2 3; do practice_history $n before; done

@@ -6,6 +6,8 @@ use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
 use roomcast_state::Feature;
 use roomcast_types::units;
 
+const NO_EARLY_DROPS_MS: u64 = roomcast_state::Settings::NO_EARLY_DROPS_MS;
+
 /// One replicated setting.
 #[derive(Debug)]
 pub struct Setting {
@@ -19,7 +21,8 @@ pub struct Setting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Unit {
     Milliseconds,
-    MillisecondsOrOff,
+    /// Milliseconds, of which the given number stands for `off`.
+    MillisecondsOrOff(u64),
     Bytes,
     Count,
     /// Retention overrides. The numeric value is their count.
@@ -61,10 +64,15 @@ pub const SETTINGS: &[Setting] = &[
         get: |settings| room_rules(settings).len() as u64,
         copy: |to, from| to.room_retentions.clone_from(&from.room_retentions),
     },
-    number!("retention-min", Milliseconds, retention_min_ms),
+    Setting {
+        flag: "retention-min",
+        unit: Unit::MillisecondsOrOff(NO_EARLY_DROPS_MS),
+        get: |settings| settings.retention_min_ms,
+        copy: |to, from| to.retention_min_ms = from.retention_min_ms,
+    },
     Setting {
         flag: "retention-grace",
-        unit: Unit::MillisecondsOrOff,
+        unit: Unit::MillisecondsOrOff(0),
         get: |settings| settings.retention_grace_ms.unwrap_or_default(),
         copy: |to, from| to.retention_grace_ms = from.retention_grace_ms,
     },
@@ -129,8 +137,8 @@ impl Setting {
     pub fn text(&self, settings: &Settings) -> String {
         let number = self.number(settings);
         match self.unit {
-            Unit::MillisecondsOrOff if number == 0 => "off".to_owned(),
-            Unit::Milliseconds | Unit::MillisecondsOrOff => show_ms(number),
+            Unit::MillisecondsOrOff(off) if number == off => "off".to_owned(),
+            Unit::Milliseconds | Unit::MillisecondsOrOff(_) => show_ms(number),
             Unit::Bytes => units::show_bytes(number),
             Unit::Count => number.to_string(),
             Unit::Namespaces => by_namespace(settings),
@@ -162,7 +170,7 @@ fn by_namespace(settings: &Settings) -> String {
     let all = all.map_or(&[][..], |all| &all.overrides[..]);
     let one = |one: &roomcast_proto::command::RetentionOverride| {
         let min = match one.retention_min_ms {
-            0 => String::new(),
+            0 | NO_EARLY_DROPS_MS => String::new(),
             ms => format!("/{}", show_ms(ms)),
         };
         format!("{}={}{min}", one.namespaces, show_ms(one.retention_ms))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use roomcast_proto::command;
 
 use super::error::Invalid;
-use super::overrides::{NamespaceRetentions, RETENTION};
+use super::overrides::{NO_EARLY_DROPS, NamespaceRetentions, RETENTION};
 use super::reader::{Reader, duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -105,7 +105,7 @@ impl ClusterSection {
             retention: reader.duration("retention", RETENTION),
             retention_by_namespace: by_namespace.unwrap_or_default(),
             retention_by_room: by_room.unwrap_or_default(),
-            retention_min: reader.duration("retention-min", second..=365 * DAY),
+            retention_min: reader.value("retention-min", retention_min),
             retention_grace: reader.value("retention-grace", grace),
             retention_bytes: reader.bytes("retention-bytes", 1 << 10..=1 << 40),
             retention_count: reader.number("retention-count", 1..=100_000_000),
@@ -130,10 +130,21 @@ impl ClusterSection {
 }
 
 /// Also accepts `false`, which YAML makes of an unquoted `off`.
+fn is_off(text: &str) -> bool {
+    matches!(text, "off" | "false")
+}
+
+fn retention_min(text: &str) -> Result<Duration, Invalid> {
+    match is_off(text) {
+        true => Ok(NO_EARLY_DROPS),
+        false => duration(text, &RETENTION),
+    }
+}
+
 fn grace(text: &str) -> Result<Duration, Invalid> {
-    match text {
-        "off" | "false" => Ok(Duration::ZERO),
-        _ => duration(text, &(Duration::ZERO..=366 * DAY)),
+    match is_off(text) {
+        true => Ok(Duration::ZERO),
+        false => duration(text, &(Duration::ZERO..=366 * DAY)),
     }
 }
 

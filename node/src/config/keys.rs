@@ -179,13 +179,13 @@ keys_table! {
         "How long each namespace retains events";
     Cluster "retention-by-namespace" "NAME=TIME,…"
         "Retention for specific namespaces, as PATTERN=RETENTION or PATTERN=RETENTION/MINIMUM, \
-         where MINIMUM overrides --retention-min. Example: /chat*=5m,/audit=7d/7d";
+         where MINIMUM is these namespaces' --retention-min. Example: /chat*=5m,/audit=7d";
     Cluster "retention-by-room" "NAMESPACE#ROOM=RULE,…"
         "Longer retention for specific rooms. RULE is a time, last:COUNT for each room's newest \
          events without a time limit, or TIME/last:COUNT. Example: /#inbox:*=7d,/#gauge:*=last:1";
-    Cluster "retention-min" "TIME" = "2m"
-        "How long an event is retained even if every client has acknowledged it. Other retention \
-         limits can remove it sooner";
+    Cluster "retention-min" "TIME|off" = "off"
+        "Age from which an event is removed early if every session of its namespace has \
+         acknowledged it. This saves space, but history then covers only this time";
     Cluster "retention-grace" "TIME" = "3d"
         "How long events stay stored after a shorter retention time or a removed rule has hidden \
          them, so that the change can be undone; 0s or off deletes them at once";

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use roomcast_proto::command;
-use roomcast_state::is_namespace_pattern;
+use roomcast_state::{Settings, is_namespace_pattern};
 use roomcast_types::limits;
 
 use super::error::Invalid;
@@ -17,8 +17,11 @@ use super::reader::within;
 pub(super) const RETENTION: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_secs(365 * 86_400);
 
+/// The `retention-min` that `off` stands for.
+pub(super) const NO_EARLY_DROPS: Duration = Duration::from_millis(Settings::NO_EARLY_DROPS_MS);
+
 const FORM: &str =
-    "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
+    "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/1h";
 
 /// Retention overrides, keyed by a namespace name or by a prefix that ends in `*`. Each has a
 /// retention and, optionally, its own `retention-min`.
@@ -62,7 +65,7 @@ impl NamespaceRetentions {
             command::RetentionOverride {
                 namespaces: name.clone(),
                 retention_ms: ms(max),
-                retention_min_ms: min.as_ref().map_or(0, ms),
+                retention_min_ms: ms(&min.unwrap_or(NO_EARLY_DROPS)),
             }
         };
         command::RetentionOverrides {

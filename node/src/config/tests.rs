@@ -342,6 +342,18 @@ fn files_with_unknown_keys_or_broken_syntax_are_rejected() {
 }
 
 #[test]
+fn events_stay_for_their_whole_retention_unless_a_minimum_is_set() {
+    let minimum_ms = |flags: Pairs<'_>| {
+        let config = check(&with(flags), &[], "").unwrap();
+        config.cluster.to_proto().retention_min_ms
+    };
+    let year_ms = 365 * 86_400_000;
+    assert!(minimum_ms(&[("retention", "365d")]) > year_ms);
+    assert!(minimum_ms(&[("retention-min", "off")]) > year_ms);
+    assert_eq!(minimum_ms(&[("retention-min", "2m")]), 120_000);
+}
+
+#[test]
 fn retention_by_namespace_is_a_list_or_a_table() {
     let overrides = |config: &ServeConfig| {
         let settings = config.cluster.to_proto();
@@ -353,7 +365,7 @@ fn retention_by_namespace_is_a_list_or_a_table() {
     let day = 86_400_000;
     let expected = [
         ("/audit".to_owned(), (7 * day, day)),
-        ("/chat*".to_owned(), (5_000, 0)),
+        ("/chat*".to_owned(), (5_000, 366 * day)),
     ];
     let list = [("retention-by-namespace", "/chat*=5s, /audit=7d/1d")];
     let config = check(&with(&list), &[], "").unwrap();
@@ -368,7 +380,10 @@ fn retention_by_namespace_is_a_list_or_a_table() {
     }
     let variable = [("ROOMCAST_RETENTION_BY_NAMESPACE", "/a=1h")];
     let config = check(&with(&[]), &variable, table).unwrap();
-    assert_eq!(overrides(&config), [("/a".to_owned(), (day / 24, 0))]);
+    assert_eq!(
+        overrides(&config),
+        [("/a".to_owned(), (day / 24, 366 * day))]
+    );
     let none = check(&with(&[("retention-by-namespace", "")]), &[], table).unwrap();
     assert_eq!(overrides(&none), []);
     assert_eq!(overrides(&check(&with(&[]), &[], "").unwrap()), []);
@@ -376,7 +391,7 @@ fn retention_by_namespace_is_a_list_or_a_table() {
 
 #[test]
 fn an_invalid_namespace_retention_is_rejected_with_the_reason() {
-    let form = "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/7d";
+    let form = "NAME=TIME or NAME=TIME/MIN, separated by commas, for example /chat*=10m,/a=7d/1h";
     let many: Vec<String> = (0..65).map(|number| format!("/{number}=1m")).collect();
     for (text, problem, expected) in [
         ("/a", "has `/a` without a duration", form),

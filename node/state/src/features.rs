@@ -85,6 +85,8 @@ pub enum Feature {
     StatusTimes,
     /// Members respond to a query for the rooms that have events but no members.
     RoomSizes,
+    /// Acknowledged events leave retention early only if the operator has asked for that.
+    FullRetention,
 }
 
 impl Feature {
@@ -122,6 +124,7 @@ impl Feature {
             | Self::Moderation
             | Self::StatusTimes
             | Self::RoomSizes => 10,
+            Self::FullRetention => 11,
         }
     }
 }

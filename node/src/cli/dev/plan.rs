@@ -180,9 +180,8 @@ fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String
             if !is_passed("cors-origins") {
                 flags.push(("cors-origins", origins));
             }
-            let retention = ["retention", "retention-min"];
-            if !retention.into_iter().any(is_passed) {
-                flags.extend(retention.map(|flag| (flag, CHAT_RETENTION.to_owned())));
+            if !is_passed("retention") {
+                flags.push(("retention", CHAT_RETENTION.to_owned()));
             }
         }
         (Mode::Development, Some(page_dir)) => {
@@ -276,7 +275,7 @@ mod tests {
         production.mode = Mode::Production;
         assert!(!line(&production).contains("1d"));
         production.passed.clear();
-        assert!(line(&production).contains("--retention 1d --retention-min 1d"));
+        assert!(line(&production).contains("--retention 1d"));
     }
 
     #[test]

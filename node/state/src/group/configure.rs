@@ -83,6 +83,12 @@ impl GroupState {
                 self.record_earlier_drops(&id);
             }
         }
+        if !before.has(Feature::FullRetention) && self.log.has(Feature::FullRetention) {
+            self.configure(&command::Configure {
+                settings: Some(self.settings.without_default_early_drops()),
+                ..command::Configure::default()
+            });
+        }
     }
 
     /// Passes the new features to the namespaces. The backlog visits their events.

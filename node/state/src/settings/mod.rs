@@ -101,7 +101,10 @@ pub(crate) struct Retention {
 }
 
 impl Settings {
-    /// The settings that a cluster is bootstrapped with by default.
+    /// The `retention_min_ms` that turns early drops off, because no retention is longer.
+    pub const NO_EARLY_DROPS_MS: u64 = *RETENTION_MS.end();
+
+    /// The settings that a log has not set. Part of the format.
     pub const DEFAULT: Self = Self {
         retention_ms: 10 * 60 * 1000,
         retention_min_ms: 2 * 60 * 1000,
@@ -181,6 +184,23 @@ impl Settings {
                 command::CrowdPolicy::Refuse => CrowdPolicy::Refuse,
             },
             ..self
+        }
+    }
+
+    /// Returns the change that turns off the early drops which earlier levels had by default.
+    pub(crate) fn without_default_early_drops(&self) -> command::Settings {
+        let mut overrides = self.retention_overrides.to_command();
+        let inheriting = overrides.overrides.iter_mut();
+        for one in inheriting.filter(|one| one.retention_min_ms == 0) {
+            one.retention_min_ms = Self::NO_EARLY_DROPS_MS;
+        }
+        command::Settings {
+            retention_min_ms: match self.retention_min_ms == Self::DEFAULT.retention_min_ms {
+                true => Self::NO_EARLY_DROPS_MS,
+                false => self.retention_min_ms,
+            },
+            retention_overrides: Some(overrides),
+            ..command::Settings::default()
         }
     }
 

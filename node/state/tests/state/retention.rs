@@ -166,3 +166,29 @@ fn a_last_value_does_not_make_sessions_remember_every_room() {
     });
     assert!(sizes[1] < sizes[0] + 100, "{sizes:?}");
 }
+
+#[test]
+fn an_upgrade_ends_the_early_drops_that_nobody_has_asked_for() {
+    const HOUR_MS: u64 = 3_600_000;
+    // The settings, and whether events that nobody waits for survive half of their retention.
+    let cases = [
+        ("retention_ms=7200000", true),
+        ("retention_overrides=/:7200000", true),
+        ("retention_min_ms=1000 retention_overrides=/:7200000", true),
+        ("retention_ms=7200000 retention_min_ms=1000", false),
+        ("retention_overrides=/:7200000:1000", false),
+    ];
+    for (settings, survives) in cases {
+        let mut group = Group::configured(10, settings);
+        group.ops(&["publish server / to=a x"]);
+        let mut without_upgrade = group.clone();
+        group.line(&format!("level {FEATURE_LEVEL}"));
+        for group in [&mut group, &mut without_upgrade] {
+            group.line(&format!("tick +{HOUR_MS}"));
+        }
+        assert_eq!(is_whole(&group, "a"), survives, "{settings}");
+        assert!(!is_whole(&without_upgrade, "a"), "{settings}");
+        group.line(&format!("tick +{HOUR_MS}"));
+        assert!(!is_whole(&group, "a"), "{settings}");
+    }
+}
