@@ -14,6 +14,13 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 /// The content of a node's `--jwt-secret-file`.
 pub const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
 
+/// An `exp` that outlasts every test, and is within a node's default `jwt_lifetime_max`.
+#[must_use]
+pub fn tomorrow() -> u64 {
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed();
+    now.unwrap_or_default().as_secs() + 86_400
+}
+
 /// A token with these claims, signed with [`SECRET`].
 #[must_use]
 pub fn sign(claims: &Value) -> String {

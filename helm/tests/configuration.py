@@ -23,8 +23,8 @@ POLICY = "clients: {policy: \"['/'.guests]\\nlobby = 'join'\"}"
 FLAGS: list[tuple[list[str], list[str], list[str]]] = [
     (["settings: {retention_count: 20000000}"], ["--retention-count=20000000"], []),
     (["settings: {lifecycle_records: 0, lease: null, zone: ''}"], ["--lifecycle-records=0"], []),
-    (["settings: {jwt_recheck: off}", "gateway: {settings: {allow_eio3: true}}"],
-     ["--jwt-recheck=off"], ["--allow-eio3=on", "--jwt-recheck=off"]),
+    (["settings: {websocket_compression: off}", "gateway: {settings: {allow_eio3: true}}"],
+     ["--websocket-compression=off"], ["--allow-eio3=on", "--websocket-compression=off"]),
     ([RULES, "settings: {retention_by_room: {'/#b': null, '/#$(POD_NAME)$$': 2d}}"],
      ["--retention-by-room=/#$(POD_NAME)$$=2d,/#a=7d"], []),
     ([RULES, "settings: {retention_by_room: null}"], [], []),

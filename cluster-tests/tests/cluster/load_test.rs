@@ -62,7 +62,8 @@ async fn a_killed_node_causes_no_lost_event() {
 async fn two_generators_share_a_production_node_with_tls_tokens_and_limits() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
-    let token = |user: u32| jwt::sign(&json!({ "sub": format!("u{user}"), "exp": u32::MAX }));
+    let token =
+        |user: u32| jwt::sign(&json!({ "sub": format!("u{user}"), "exp": jwt::tomorrow() }));
     Authority::new().unwrap().write(folder.path()).unwrap();
     std::fs::write(path("secret"), jwt::SECRET).unwrap();
     std::fs::write(path("policy"), "['/load']\n'bench:*' = 'join publish'").unwrap();

@@ -189,7 +189,7 @@ async fn customers_miss_nothing_when_a_leader_and_the_gateway_are_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Node.js packages and a load balancer"]
 async fn customers_behind_haproxy_renew_tokens_and_miss_nothing_when_nodes_are_killed() {
-    let (reference, cluster) = start(|spec| spec.flag("--jwt-recheck", "10s")).await;
+    let (reference, cluster) = start(|spec| spec).await;
     let haproxy = reference.haproxy(&cluster).await.unwrap();
     let (front, lifetime) = (vec![haproxy.addr; NODES], Duration::from_secs(15));
     let mut chat = Chat::open(cluster, &reference, front, lifetime).await;

@@ -55,8 +55,7 @@ impl Production {
         };
         let spec = spec
             .flag("--jwt-secret-file", &write("jwt-secret", SECRET))
-            .flag("--policy-file", &write("policy.toml", POLICY))
-            .flag("--jwt-recheck", "0s");
+            .flag("--policy-file", &write("policy.toml", POLICY));
         let cluster = Cluster::start(&spec).await.unwrap();
         cluster.wait_all_ready().await.unwrap();
         let driver = ExternalDriver::start().unwrap();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
+use roomcast_cluster_tests::jwt::tomorrow;
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::api::{self, api_client::ApiClient};
 use roomcast_testkit::wait::eventually;
@@ -30,7 +31,9 @@ async fn grpc(cluster: &Cluster, node: usize) -> ApiClient<Channel> {
 }
 
 fn login(name: &str, data: &str) -> Value {
-    json!(sign(&json!({ "sub": name, "exp": u32::MAX, "data": data })))
+    json!(sign(
+        &json!({ "sub": name, "exp": tomorrow(), "data": data })
+    ))
 }
 
 async fn connect(cluster: &Cluster, node: usize, name: &str, mut auth: Value) -> Session {
@@ -54,7 +57,7 @@ async fn outcome(session: &mut Session, request: &str, args: &[Value]) -> String
 
 async fn join(session: &mut Session, name: &str, room: &str) -> String {
     let token = sign(&json!({
-        "sub": name, "exp": u32::MAX, "jti": format!("{name} {room}"),
+        "sub": name, "exp": tomorrow(), "jti": format!("{name} {room}"),
         "room_grant": { "room": room, "allow": "publish history members sender" },
     }));
     outcome(session, "join", &[json!(room), json!({ "token": token })]).await
@@ -190,12 +193,12 @@ async fn check_revocation(moderator: &mut ApiClient<Channel>, bob: &mut Session)
     assert_eq!(join(bob, "bob", REVOKED_ROOM).await, "ok");
 }
 
-async fn start() -> (Cluster, ClusterSpec, tempfile::TempDir) {
+async fn start(rules: &str) -> (Cluster, ClusterSpec, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let mut spec = ClusterSpec::new(3).gateways(1).flag("--groups", "1");
     for (flag, text) in [
         ("--jwt-secret-file", SECRET),
-        ("--policy-file", "['/']\nlobby = 'join'"),
+        ("--policy-file", &format!("['/']\nlobby = 'join'\n{rules}")),
     ] {
         let path = folder.path().join(flag);
         std::fs::write(&path, text).unwrap();
@@ -206,7 +209,7 @@ async fn start() -> (Cluster, ClusterSpec, tempfile::TempDir) {
 
 #[tokio::test]
 async fn access_state_survives_a_killed_leader() {
-    let (mut cluster, _, _folder) = start().await;
+    let (mut cluster, _, _folder) = start("").await;
     let away = prepare(&cluster).await;
     let leader = cluster.leader(0).await.unwrap();
     cluster.nodes[leader].kill9().unwrap();
@@ -215,7 +218,7 @@ async fn access_state_survives_a_killed_leader() {
 
 #[tokio::test]
 async fn access_state_survives_a_restart_from_snapshots() {
-    let (mut cluster, _, _folder) = start().await;
+    let (mut cluster, _, _folder) = start("").await;
     let away = prepare(&cluster).await;
     for addrs in &cluster.addrs[..GATEWAY] {
         let response = http::post(addrs.api, "/v1/snapshot", "{}").await.unwrap();
@@ -225,10 +228,25 @@ async fn access_state_survives_a_restart_from_snapshots() {
     away.check(&cluster, 1).await;
 }
 
+fn now_s() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().unwrap().as_secs()
+}
+
+/// Gives Eve's `auth` a token with this issue time.
+fn merged_login(mut auth: Value, issued_s: u64) -> Value {
+    auth["token"] = sign(&json!({ "sub": "eve", "iat": issued_s, "exp": tomorrow() })).into();
+    auth
+}
+
 #[tokio::test]
-async fn access_state_survives_a_restore() {
-    let (old, spec, folder) = start().await;
+async fn a_restore_ends_earlier_tokens_and_their_grants_and_keeps_the_other_access_state() {
+    let (old, spec, folder) = start(&format!("'{ROOM}' = 'join history members sender'")).await;
     let away = prepare(&old).await;
+    let mut eve = connect(&old, 0, "eve", json!({})).await;
+    assert_eq!(join(&mut eve, "eve", "dm:eve").await, "ok");
+    eve.publish(json!("dm:eve"), "seen", &[]).await.unwrap();
+    eve.wait_events(1, SOON).await.unwrap();
+    let mut auth = merged_login(eve.auth(), now_s() - 1);
     let (api, file) = (old.addrs[0].api.to_string(), folder.path().join("backup"));
     roomcast(&["backup", "--api", &api, "--to", file.to_str().unwrap()])
         .await
@@ -239,5 +257,21 @@ async fn access_state_survives_a_restore() {
         restore(&new, node, &file).await.unwrap();
     }
     new.run(&spec).await.unwrap();
+    let address = new.addrs[GATEWAY].client;
+    eventually(LATER, POLL, || async {
+        let error = format!("{:?}", Session::open(address, "", &auth).await.err());
+        error.contains("token_revoked").then_some(()).ok_or(error)
+    })
+    .await;
+    auth = merged_login(auth, now_s());
+    let mut eve = Session::open(address, "", &auth).await.unwrap();
+    assert_eq!(eve.connected.data["resume"]["ok"], true);
+    let history = outcome(&mut eve, "history", &[json!("dm:eve")]).await;
+    assert_eq!(history, "forbidden");
+
+    // Bob's tokens have no `iat`.
+    let body = r#"{"token":"roomcast:before-restore"}"#;
+    let lifted = http::post(new.addrs[0].api, "/v1/lift-revocation", body).await;
+    assert_eq!(lifted.unwrap().status, 200);
     away.check(&new, GATEWAY).await;
 }

@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
@@ -20,7 +19,6 @@ pub(super) struct ClientAccess {
     /// The permission policy, if a policy file is configured.
     pub(super) permits: Option<Authorizer>,
     pub(super) tokens: Option<Arc<TokenVerifier>>,
-    recheck: Option<Duration>,
     is_development: bool,
     is_strict: bool,
     /// The namespace of the Socket.IO Admin UI, which has its own password.
@@ -50,7 +48,6 @@ impl ClientAccess {
         Ok(Self {
             permits: config.policy_file.as_ref().map(open).transpose()?,
             tokens,
-            recheck: config.jwt.recheck,
             is_development,
             is_strict: config.is_strict,
             admin_ui: config.observing.admin_ui.clone(),
@@ -107,7 +104,7 @@ impl ClientAccess {
             Some(permits) if permits.lists(namespace) => permits.takes_guests(namespace),
             _ => is_development,
         };
-        let guard = Authenticator::new(tokens, self.recheck, takes_guests);
+        let guard = Authenticator::new(tokens, takes_guests);
         Some(guard.exempting(self.admin_ui.clone()))
     }
 }

@@ -217,7 +217,8 @@ impl ServerBuilder {
         }
         let entropy = Entropy::from_os();
         let mut config = with_node_id(self.config, &entropy);
-        let (opened, state) = (self.namespaces, self.state);
+        let (opened, mut state) = (self.namespaces, self.state);
+        state.insert(crate::auth::TokenLifetime(config.jwt.lifetime_max));
         let metrics = roomcast_platform::metrics::install()?;
         let loaded = Preflight::run(&config).map_err(|mut errors| errors.remove(0))?;
         let Preflight { clients, tls, http } = loaded;
@@ -267,8 +268,7 @@ impl ServerBuilder {
         let opened = observing::open_admin_ui(&config, &node, opened, auth);
         let opened = clients.protect(opened.with_state(state));
         client_side.accept_clients(&config, &node, &cluster, opened);
-        node.operations
-            .unlock(Io::new(Arc::clone(&cluster), "/".into()));
+        (node.operations).unlock(Io::new(Arc::clone(&cluster), "/".into()));
         let cluster_id = cluster.consensus().cluster_id();
         tracing::info!(node = node_id, cluster = cluster_id, "node serving");
         Ok(Server {

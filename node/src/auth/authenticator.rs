@@ -8,12 +8,14 @@ use parking_lot::Mutex;
 use roomcast_engine::Handshake;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::command;
+use roomcast_state::RoomGrant;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::jwt::{Claims, EXPIRED, InvalidToken, LEEWAY_S, UnverifiedToken, VerifiedToken};
+use super::policy::Rights;
 use super::revocation::session_key;
-use super::room_token::{self, ROOM_GRANT_CLAIM};
+use super::room_token::{self, GrantTerms, ROOM_GRANT_CLAIM};
 use super::tokens::{TokenVerifier, VerifyError, bare_token};
 
 /// Whether a namespace admits clients without a token.
@@ -25,31 +27,24 @@ type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 pub(crate) struct Authenticator {
     pub(super) tokens: Arc<TokenVerifier>,
     takes_guests: TakesGuests,
-    /// The minimum lifetime of a connection after its token was verified, however soon the token
-    /// expires. With `None`, token expiry never closes a connection.
-    recheck: Option<Duration>,
     /// A namespace that authenticates its clients itself.
     exempt_namespace: Option<Arc<str>>,
 }
 
 impl fmt::Debug for Authenticator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator")
-            .field("recheck", &self.recheck)
-            .finish_non_exhaustive()
+        f.debug_struct("Authenticator").finish_non_exhaustive()
     }
 }
 
 impl Authenticator {
     pub(crate) fn new(
         tokens: Arc<TokenVerifier>,
-        recheck: Option<Duration>,
         takes_guests: impl Fn(&str) -> bool + Send + Sync + 'static,
     ) -> Self {
         Self {
             tokens,
             takes_guests: Arc::new(takes_guests),
-            recheck,
             exempt_namespace: None,
         }
     }
@@ -103,6 +98,14 @@ impl Authenticator {
         self.tokens.identity_claim()
     }
 
+    /// Whether a room token's grant has outlived the key that signed the token.
+    pub(crate) fn is_void(&self, grant: &RoomGrant) -> bool {
+        GrantTerms::read(grant.terms()).is_none_or(|terms| {
+            let provider = terms.provider.as_deref();
+            (terms.signer).is_some_and(|key| self.tokens.lacks_key(key, provider))
+        })
+    }
+
     /// Verifies the token of a connect, a resume or a renewal.
     async fn verify_login(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
         let token = self.tokens.verify(token).await?;
@@ -127,11 +130,11 @@ impl Authenticator {
 }
 
 /// The longest wait for a token's expiry (30 years). An `Instant` cannot represent every `exp`.
-const LIFETIME_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
-/// The minimum time to replace a token whose key was removed. A client gets as much time after the
+/// The time to replace a token whose key was removed. A client gets as much time after the
 /// warning of an ordinary expiry.
-const REPLACEMENT_TIME_MIN: Duration = Duration::from_secs(30);
+const REPLACEMENT_TIME: Duration = Duration::from_secs(30);
 
 /// The current token of one socket.
 pub(crate) struct SessionToken {
@@ -194,20 +197,21 @@ impl SessionToken {
     ///
     /// A token with a stolen key can have any `exp`, so the removal of its key also ends a token.
     /// The delay lets clients renew their tokens, and lets an operator undo a mistaken removal.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        let (recheck, now) = (self.authenticator.recheck?, Instant::now());
+    pub(crate) fn deadline(&self) -> Instant {
+        let now = Instant::now();
         let Checked {
-            token,
-            at,
-            key_removed,
+            token, key_removed, ..
         } = &mut *self.checked.lock();
         let is_removed = self.authenticator.tokens.is_key_removed(token);
         *key_removed = is_removed.then(|| key_removed.unwrap_or(now));
         let expires = Duration::from_secs(token.expires_s.saturating_add(LEEWAY_S));
-        let left = expires.saturating_sub(unix_time()).min(LIFETIME_MAX);
-        let expiry = (*at + recheck).max(now + left);
-        let delay = recheck.max(REPLACEMENT_TIME_MIN);
-        Some(key_removed.map_or(expiry, |removed| expiry.min(removed + delay)))
+        let expiry = now + expires.saturating_sub(unix_time()).min(WAIT_MAX);
+        key_removed.map_or(expiry, |removed| expiry.min(removed + REPLACEMENT_TIME))
+    }
+
+    /// See [`Authenticator::is_void`].
+    pub(crate) fn is_void(&self, grant: &RoomGrant) -> bool {
+        self.authenticator.is_void(grant)
     }
 
     /// Verifies a fresh token for the same user.
@@ -236,7 +240,7 @@ impl SessionToken {
         token: &str,
         namespace: &str,
         room: &str,
-    ) -> Result<command::RoomGrant, VerifyError> {
+    ) -> Result<(command::RoomGrant, Rights), VerifyError> {
         let token = bare_token(token).unwrap_or_default();
         let token = match self.authenticator.tokens.verify(token).await {
             Err(VerifyError::Rejected { code: EXPIRED, .. }) => Err(VerifyError::Rejected {
@@ -246,7 +250,8 @@ impl SessionToken {
             verified => verified,
         }?;
         self.check_user(&token)?;
-        room_token::grant(&token, namespace, room)
+        let provider = self.authenticator.tokens.provider_of(&token);
+        room_token::grant(&token, provider, namespace, room)
     }
 
     fn check_user(&self, token: &VerifiedToken) -> Result<(), VerifyError> {

@@ -37,4 +37,5 @@ pub(crate) mod tokens;
 
 pub(crate) use authenticator::{Authenticator, SessionToken};
 pub use revocation::Revocation;
-pub(crate) use revocation::session_key;
+pub(crate) use revocation::{TokenLifetime, session_key};
+pub(crate) use room_token::GrantTerms;

@@ -8,7 +8,17 @@ use roomcast_proto::command::{Revoke, Token};
 use roomcast_types::limits;
 use serde_json::{Map, Value};
 
-use super::jwt::{UnverifiedToken, VerifiedToken, id};
+use super::jwt::{LEEWAY_S, UnverifiedToken, VerifiedToken, id};
+
+/// The setting `jwt_lifetime_max`. A revocation lasts until all such tokens have expired.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TokenLifetime(pub(crate) Duration);
+
+impl Default for TokenLifetime {
+    fn default() -> Self {
+        Self(limits::REVOCATION_KEPT)
+    }
+}
 
 /// Selects the tokens to revoke, and how long the revocation lasts.
 ///
@@ -42,18 +52,16 @@ impl Revocation {
     }
 
     fn new(whose: Whose) -> Self {
-        let retention = limits::REVOCATION_KEPT;
         Self {
             whose,
-            retention,
+            retention: Duration::ZERO,
             issued_through: None,
         }
     }
 
-    /// Sets how long the cluster remembers the revocation: by default 30 days, at most 366 days.
+    /// Makes the cluster remember the revocation for at least this time, up to 366 days.
     ///
-    /// It must be at least the lifetime of a token. A token that outlives its revocation is
-    /// accepted again.
+    /// A revocation always lasts as long as a token can (`jwt_lifetime_max`).
     pub fn kept_for(mut self, time: Duration) -> Self {
         self.retention = time;
         self
@@ -89,12 +97,17 @@ impl Revocation {
     }
 
     /// Returns the log command. By default, it covers the tokens that were issued up to now.
-    pub(crate) fn into_command(self) -> Result<Revoke, &'static str> {
+    pub(crate) fn into_command(self, lifetime: TokenLifetime) -> Result<Revoke, &'static str> {
+        let now_s = unix_time().as_secs();
+        let issued_s = self.issued_through.unwrap_or(now_s);
+        // The issue time, the lifetime and the expiry each have the leeway.
+        let margin = Duration::from_secs(issued_s.saturating_sub(now_s) + 3 * LEEWAY_S);
+        let retention = self.retention.max(lifetime.0 + margin);
         Ok(Revoke {
             whose: Some(self.target()?),
-            issued_s: self.issued_through.unwrap_or(unix_time().as_secs()),
+            issued_s,
             is_exact: self.issued_through.is_some(),
-            kept_ms: u64::try_from(self.retention.as_millis()).unwrap_or(u64::MAX),
+            kept_ms: u64::try_from(retention.as_millis()).unwrap_or(u64::MAX),
         })
     }
 }
@@ -103,6 +116,7 @@ impl Revocation {
 pub(crate) fn revocation_key(token: &VerifiedToken) -> Token {
     Token {
         issued_s: token.issued_s.unwrap_or_default(),
+        lead_s: token.lead_s,
         id: token.id.clone().unwrap_or_default(),
         ..Token::default()
     }
@@ -134,6 +148,18 @@ mod tests {
 
     fn jwt(claims: &str) -> String {
         crate::auth::jwt::sign(&serde_json::from_str(claims).unwrap(), &"s".repeat(32))
+    }
+
+    #[test]
+    fn a_revocation_outlasts_every_token_even_if_a_shorter_time_is_requested() {
+        let lifetime = Duration::from_secs(100 * 86_400);
+        let kept = |requested| {
+            let revocation = Revocation::of_token("t").kept_for(requested);
+            let command = revocation.into_command(TokenLifetime(lifetime)).unwrap();
+            Duration::from_millis(command.kept_ms)
+        };
+        assert!(kept(Duration::from_secs(1)) > lifetime + Duration::from_secs(2 * LEEWAY_S));
+        assert_eq!(kept(2 * lifetime), 2 * lifetime);
     }
 
     #[test]

@@ -137,9 +137,9 @@ pub(crate) fn describe_undone(header: &Header) -> String {
         );
     }
     format!(
-        "token revocations made after {since} may be lost, and so may later lifts, changes of \
-         fences and event deletions: repeat them\nthe server logs of the old nodes name them, and \
-         GET /v1/revocations lists the revocations that were kept"
+        "token revocations made after {since} may be lost, so the new cluster rejects all earlier \
+         client tokens, and those without `iat`\nlater changes of fences, event deletions and \
+         lifts may be lost too: repeat them; the server logs of the old nodes name them"
     )
 }
 

@@ -22,7 +22,7 @@ use super::{BackupError, group};
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.
-const RESTORE_VERSION: u32 = 2;
+const RESTORE_VERSION: u32 = 3;
 
 /// Describes the new cluster.
 #[derive(Debug, Clone)]
@@ -81,8 +81,12 @@ pub(crate) fn restore(
         // The last entry that the old cluster is known to have had in this form.
         let shared_through = summary.index.saturating_sub(summary.unconfirmed);
         match cluster.is_split {
+            // `split finish` copies the later revocations from the old cell.
             true => state.begin_split_log(shared_through, header.taken_ms),
-            false => state.begin_restored_log(shared_through, header.taken_ms),
+            false => {
+                state.begin_restored_log(shared_through, header.taken_ms);
+                state.revoke_before_restore();
+            }
         }
         directory.add_state(group, last, &state.encode())?;
         lacking += lost;

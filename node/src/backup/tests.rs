@@ -195,3 +195,36 @@ fn a_backup_follows_a_link_and_replaces_no_special_file() {
     let _listener = std::os::unix::net::UnixListener::bind(&socket).unwrap();
     assert!(destination(&socket).is_err());
 }
+
+#[test]
+fn a_restored_cluster_rejects_the_tokens_from_before_its_start() {
+    let (mut reader, header) = file::Reader::open(std::io::Cursor::new(encode(&parts()))).unwrap();
+    let (mut state, _) = group::read(&mut reader, 0, &header.groups[0], |_| Ok(())).unwrap();
+    let is_revoked = |state: &GroupState, issued_s| {
+        let token = command::Token {
+            issued_s,
+            ..command::Token::default()
+        };
+        state.is_revoked(Some("ada"), &token)
+    };
+    assert!(!is_revoked(&state, 0));
+    // The second restore is that of a restored cluster's backup.
+    for (epoch, started_s) in [(8, 100), (9, 200)] {
+        state.begin_restored_log(state.position().index, header.taken_ms);
+        state.revoke_before_restore();
+        state = GroupState::decode(&state.encode()).unwrap();
+        let command = Command {
+            version: COMMAND_VERSION,
+            elapsed_us: 1000,
+            wall_ms: started_s * 1000,
+            body: Some(Body::Founding(command::Founding {
+                epoch,
+                ..command::Founding::default()
+            })),
+        };
+        let index = state.position().index + 1;
+        state.apply_command(index, &command).unwrap();
+        let issued = [0, started_s - 1, started_s];
+        assert_eq!(issued.map(|it| is_revoked(&state, it)), [true, true, false]);
+    }
+}

@@ -13,10 +13,11 @@ use crate::config::Warning;
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
-const ACTIONS: [&str; 8] = [
+const ACTIONS: [&str; 9] = [
     "connect",
     "join",
     "publish",
+    "signal",
     "members",
     "history",
     "presence",
@@ -130,18 +131,18 @@ impl CheckArgs {
         };
         match &self.event {
             None => Ok(Action::Use(wanted, room)),
-            Some(name) if wanted.contains(Rights::PUBLISH) => {
+            Some(name) if wanted.may_send() => {
                 let event = EventFacts {
                     name,
                     bytes: self.bytes.unwrap_or_default(),
                     excludes_others: self.except,
-                    is_volatile: self.volatile,
+                    is_volatile: self.volatile || wanted == Rights::SIGNAL,
                 };
                 Ok(Action::Publish(room, event))
             }
             Some(_) => Err(PolicyError {
                 flag: "event",
-                problem: "applies only to the action `publish`".to_owned(),
+                problem: "applies only to the actions `publish` and `signal`".to_owned(),
             }),
         }
     }
@@ -350,11 +351,7 @@ durable_subscribers = { when = { role = "worker" } }
     #[test]
     fn the_command_explains_a_forbidden_except() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(
-            file.path(),
-            "['/'.guests]\nr = { allow = 'publish', except = false }",
-        )
-        .unwrap();
+        std::fs::write(file.path(), "['/'.guests]\nr = 'publish'").unwrap();
         let mut flags = vec!["--policy", file.path().to_str().unwrap()];
         flags.extend("--action publish --room r --event e".split(' '));
         assert!(run(&flags).unwrap().ends_with("allows it"));

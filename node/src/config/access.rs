@@ -11,11 +11,15 @@ use serde_json::json;
 use super::{Mode, NodeConfig, Permissions, Role};
 
 impl NodeConfig {
-    /// Returns the digest of each access setting. A core node admits no clients, so it has none.
+    /// Returns the digest of each access setting. A core node admits no clients, but its
+    /// revocations must last as long as the other nodes' tokens.
     pub(crate) fn access_digests(&self, policy: &Permissions) -> BTreeMap<String, String> {
+        let lifetime_s = self.jwt.lifetime_max.as_secs().to_string();
         if self.role == Role::Core {
-            return BTreeMap::new();
+            return [("jwt-lifetime-max".to_owned(), lifetime_s)].into();
         }
+        let prefixes = self.jwt.identity_prefixes.0.iter();
+        let prefixes = prefixes.map(|(issuer, prefix)| format!("{issuer}={prefix}"));
         let audience = self.jwt.audience.iter();
         let audience = audience.map(|it| format!("{}={}", it.claim, it.value));
         let mode = match self.mode {
@@ -31,6 +35,8 @@ impl NodeConfig {
         let all = [
             ("policy", of_set(policy.statements())),
             ("jwt-issuers", of_set(self.jwt.issuers.clone())),
+            ("jwt-identity-prefixes", of_set(prefixes)),
+            ("jwt-lifetime-max", lifetime_s),
             ("jwt-audience", of_set(audience)),
             (
                 "jwt-identity-claim",
@@ -68,8 +74,10 @@ mod tests {
         config.jwt.issuers = vec!["b".to_owned(), "a".to_owned()];
         config.jwt.secret_file = Some("any-name".into());
         let expected = json!({
-            "policy": "03c3b054b342",
+            "policy": "69ddfc2d2c42",
             "jwt-issuers": "0473ef2dc0d3",
+            "jwt-identity-prefixes": "none",
+            "jwt-lifetime-max": "2592000",
             "jwt-audience": "none",
             "jwt-identity-claim": "2b1232fc0546",
             "mode": "production",
@@ -78,6 +86,6 @@ mod tests {
         });
         assert_eq!(json!(config.access_digests(&policy)), expected);
         config.role = Role::Core;
-        assert!(config.access_digests(&policy).is_empty());
+        assert_eq!(config.access_digests(&policy).len(), 1);
     }
 }

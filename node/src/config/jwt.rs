@@ -1,5 +1,6 @@
 //! Reads the settings for verifying client tokens (JWT).
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,10 +10,12 @@ use super::mode::Mode;
 use super::reader::Reader;
 use super::{issuers, pairs, parse};
 use crate::auth::jwt::Expected;
-use crate::auth::tokens::{JwtSettings, TokenCookie, check_key_file, jwt_signing_secret};
+use crate::auth::tokens::{
+    IdentityPrefixes, JwtSettings, TokenCookie, check_key_file, jwt_signing_secret,
+};
 
-/// With a longer `jwt-recheck`, token expiry would have little effect.
-const RECHECK_MAX: Duration = Duration::from_secs(86_400);
+/// A revocation must outlast every token, and the log stores it for at most 366 days.
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the provider uses \
     another claim, for example rooms.acme.example or azp=https://app.acme.example";
 
@@ -30,6 +33,7 @@ impl JwtSettings {
         let name = reader.optional("jwt-cookie", cookie);
         let (issuers, jwks_urls) = issuers::read(reader);
         let config = Self {
+            identity_prefixes: identity_prefixes(reader, &issuers),
             issuers,
             jwks_urls,
             identity_claim: reader.value("jwt-identity-claim", identity_claim),
@@ -39,7 +43,7 @@ impl JwtSettings {
             secret_file: reader.optional("jwt-secret-file", secret_file),
             key_file: reader.optional("jwt-key-file", key_file),
             cookie: name.map(|name| TokenCookie { name, origins }),
-            recheck: reader.value("jwt-recheck", recheck),
+            lifetime_max: reader.value("jwt-lifetime-max", lifetime_max),
         };
         config.reject_incomplete(reader);
         config
@@ -113,20 +117,44 @@ pub(crate) fn identity_claim(text: &str) -> Result<String, Invalid> {
     Ok(text.to_owned())
 }
 
-fn recheck(text: &str) -> Result<Option<Duration>, Invalid> {
-    if text == "off" {
-        return Ok(None);
-    }
-    match parse::duration(text).filter(|time| *time <= RECHECK_MAX) {
-        Some(time) => Ok(Some(time)),
-        None => {
-            let expected = "off, or a duration of at most 1d, for example 15m";
-            Err((
-                format!("`{text}` is not a valid duration"),
-                expected.to_owned(),
-            ))
+/// Two issuers can give one name to different users, so each of several issuers needs a prefix.
+fn identity_prefixes(reader: &mut Reader, issuers: &[String]) -> IdentityPrefixes {
+    const KEY: &str = "jwt-identity-prefixes";
+    const FORM: &str = "ISSUER=PREFIX for each issuer; a prefix may be empty, and issuers with \
+        equal prefixes share their users";
+    let parse = |text: &str| {
+        let mut all = BTreeMap::new();
+        for (issuer, prefix) in pairs::split(text, "a prefix", FORM)? {
+            let problem = match issuers.iter().any(|known| known == issuer) {
+                false => "which is not in jwt-issuers",
+                true if all.insert(issuer.to_owned(), prefix.to_owned()).is_none() => continue,
+                true => "which has a prefix already",
+            };
+            return Err((format!("has `{issuer}`, {problem}"), FORM.to_owned()));
         }
+        Ok(all)
+    };
+    let all = reader.optional(KEY, parse).unwrap_or_default();
+    let lacking = issuers.iter().find(|issuer| !all.contains_key(*issuer));
+    if let Some(issuer) = lacking.filter(|_| issuers.len() > 1) {
+        let problem = format!(
+            "has several issuers, whose users could have equal names, and {KEY} lacks `{issuer}`"
+        );
+        reader.reject_conflict(
+            "jwt-issuers",
+            &[KEY],
+            (problem, format!("{KEY} with {FORM}")),
+        );
     }
+    IdentityPrefixes(all)
+}
+
+fn lifetime_max(text: &str) -> Result<Duration, Invalid> {
+    let time = parse::duration(text).filter(|time| time.as_secs() > 0 && *time <= LIFETIME_MAX);
+    time.ok_or_else(|| {
+        let expected = "a duration from 1s to 365d, for example 24h".to_owned();
+        (format!("`{text}` is not a valid duration"), expected)
+    })
 }
 
 #[cfg(test)]

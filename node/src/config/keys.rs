@@ -94,6 +94,9 @@ keys_table! {
          write ISSUER=URL";
     Node "jwt-identity-claim" "CLAIM" = "sub"
         "Claim of a client token that identifies the user. Its value is a string or an integer";
+    Node "jwt-identity-prefixes" "ISSUER=PREFIX,…"
+        "Text that precedes the identities of each issuer, so that equal names are different \
+         users. Required with several issuers. A prefix may be empty";
     Node "jwt-audience" "AUDIENCE,…"
         "Accepted audiences of client tokens: a value of the aud claim, or CLAIM=VALUE for \
          another claim. A token must match one of them";
@@ -105,9 +108,9 @@ keys_table! {
     Node "jwt-cookie" "NAME"
         "Cookie that may carry the client token. It is accepted only from the same origin or from \
          an origin listed in --cors-origins";
-    Node "jwt-recheck" "TIME|off" = "15m"
-        "A connection closes when its token expires, but not before it is this old. With off, \
-         expiry never closes a connection";
+    Node "jwt-lifetime-max" "TIME" = "30d"
+        "Longest lifetime of a client token, from iat to exp. A revocation lasts this long, so set \
+         it on every node";
     Node "api-open" "WHAT,…" = "status,metrics,openapi"
         "API endpoints that need no token: none, or a list of status, metrics and openapi";
     Node "client-tls-cert-file" "FILE"

@@ -68,14 +68,10 @@ pub(super) fn check_publish(
             false => Room::Named(name),
         };
         let checked = grants.check_publish(room, event).or_else(|violation| {
-            match token_allows(grants, socket, name, Rights::PUBLISH) {
-                true if event.excludes_others => Err(Violation::Except),
-                true if event.is_volatile && grants.forbids_volatile(name) => {
-                    Err(Violation::Volatile)
-                }
-                true => Ok(()),
-                false => Err(violation),
-            }
+            let granted = socket.room_token_grant(name).filter(|_| !grants.is_void);
+            let (rights, limits) = granted.unwrap_or_default();
+            let by_token = grants.check_token_publish(room, rights, &limits, event);
+            by_token.map_err(|other| other.max(violation))
         });
         if let Err(violation) = checked {
             let message = format!("in the room {name:?}, {violation}");
@@ -84,10 +80,8 @@ pub(super) fn check_publish(
                     Refusal::forbidden("no permission for private messages")
                 }
                 (Violation::Room, _) => forbidden(Rights::PUBLISH, name),
-                (Violation::Name(_) | Violation::Except | Violation::Volatile, _) => {
-                    Refusal::forbidden(message)
-                }
                 (Violation::Size(_), _) => Refusal::new(Code::TooLarge, message),
+                _ => Refusal::forbidden(message),
             });
         }
     }

@@ -15,7 +15,7 @@ use roomcast_state::{Feature, Revoked};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
-use crate::auth::Revocation;
+use crate::auth::{Revocation, TokenLifetime};
 
 /// How often one call submits a revocation until all groups cover the same tokens.
 const ROUNDS_MAX: usize = 4;
@@ -52,7 +52,10 @@ impl Io {
     /// - `Overloaded` if the limit of active revocations has been reached.
     /// - `Invalid` for an empty name, an identity that is a JWT, or a JWT without `jti`.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
-        let mut revoke = revocation.into_command().or(Err(OperationError::Invalid))?;
+        let application = self.cluster.server_events().application();
+        let lifetime = application.and_then(|it| it.state().get::<TokenLifetime>().copied());
+        let revoke = revocation.into_command(lifetime.unwrap_or_default());
+        let mut revoke = revoke.or(Err(OperationError::Invalid))?;
         self.require_feature(Feature::Permissions)?;
         // An operator needs these lines to repeat revocations after a restore.
         let of = revoke.whose.as_ref().map(tracing::field::debug);
@@ -154,12 +157,15 @@ pub(super) fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<A
             Revoked::Identity(identity) => (Some(identity.to_string()), None),
             Revoked::Token(id) => (None, Some(id.to_string())),
         };
+        // Each group has its own time of a restore.
+        let agrees = |copy: &&(u64, u64)| token.is_some() || copy.0 == issued_s;
+        let complete = copies.iter().filter(agrees).count() == group_count;
         ActiveRevocation {
             issued_through: identity.is_some().then_some(issued_s),
             identity,
             token,
             expires_in: Duration::from_micros(left_us),
-            complete: copies.iter().filter(|it| it.0 == issued_s).count() == group_count,
+            complete,
         }
     };
     found.into_iter().take(limit).map(merge).collect()

@@ -75,6 +75,9 @@ pub enum Feature {
     ExactRevocations,
     /// A revocation of an identity also covers the sessions whose token names it.
     TokenSubjects,
+    /// A revocation allows for an issuer's clock that is ahead, and a resume drops the grants whose
+    /// signing key was removed.
+    TokenEnds,
     /// The server can publish for a socket that has ended.
     FormerSockets,
     /// A publish can name the idempotency keys of the publishes that must precede it.
@@ -109,6 +112,7 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
+            Self::TokenEnds => 11,
             Self::TimersAfterEpoch
             | Self::MemoryBudgets
             | Self::SharedReads

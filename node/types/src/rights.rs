@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-pub(crate) const RIGHT_NAMES: [(&str, Rights); 7] = [
+pub(crate) const RIGHT_NAMES: [(&str, Rights); 8] = [
     ("join", Rights::JOIN),
     ("publish", Rights::PUBLISH),
+    ("signal", Rights::SIGNAL),
     ("members", Rights::MEMBERS),
     ("history", Rights::HISTORY),
     ("presence", Rights::PRESENCE),
@@ -38,6 +39,9 @@ impl Rights {
     /// See who published an event.
     #[doc(hidden)]
     pub const SENDER: Self = Self(1 << 6);
+    /// Publish volatile events to the room.
+    #[doc(hidden)]
+    pub const SIGNAL: Self = Self(1 << 7);
 
     /// Parses the rights in a token. An unknown right, perhaps of a later version, does not
     /// invalidate the others.
@@ -55,13 +59,17 @@ impl Rights {
         self.0 & other.0 == other.0
     }
 
-    /// Like `contains`, but [`Self::JOINED`] implies [`Self::JOIN`].
+    /// Like `contains`, but [`Self::JOINED`] implies [`Self::JOIN`], and [`Self::PUBLISH`] implies
+    /// [`Self::SIGNAL`].
     #[doc(hidden)]
-    pub const fn allow(self, wanted: Self) -> bool {
-        match self.may_be_in() {
-            true => self.and(Self::JOIN).contains(wanted),
-            false => self.contains(wanted),
+    pub const fn allow(mut self, wanted: Self) -> bool {
+        if self.may_be_in() {
+            self = self.and(Self::JOIN);
         }
+        if self.may_send() {
+            self = self.and(Self::SIGNAL);
+        }
+        self.contains(wanted)
     }
 
     /// Parses rights that are separated by spaces or commas.
@@ -84,6 +92,12 @@ impl Rights {
     #[must_use]
     pub const fn and(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// Whether these rights allow a client to publish some events.
+    #[doc(hidden)]
+    pub const fn may_send(self) -> bool {
+        self.contains(Self::PUBLISH) || self.contains(Self::SIGNAL)
     }
 
     /// Whether these rights allow a client to be a member of the room.

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
-use roomcast_cluster_tests::jwt::sign;
+use roomcast_cluster_tests::jwt::{sign, tomorrow};
 use roomcast_cluster_tests::session::offset_of;
 use roomcast_load::socket::LeanSocket;
 use roomcast_testkit::wire::Packet;
@@ -32,7 +32,7 @@ pub(super) struct Client {
 impl Client {
     pub(super) fn new(customer: usize, user: usize) -> Self {
         let (org, sub) = (customer.to_string(), format!("user-{customer}-{user}"));
-        let token = sign(&json!({ "org": org, "sub": sub, "exp": u32::MAX }));
+        let token = sign(&json!({ "org": org, "sub": sub, "exp": tomorrow() }));
         Self {
             namespace: namespace_of(customer),
             auth: json!({ "token": token }),

@@ -59,7 +59,8 @@ pub(super) struct Nodes {
 impl Nodes {
     pub(super) async fn start(plan: &Plan) -> io::Result<Self> {
         let reference = Reference::create(&Additions {
-            policy: "\"team:{teams}\" = \"joined\"".to_owned(),
+            policy: "'team:{teams}' = 'joined'\n'chat*' = { allow = 'publish', except = true }"
+                .to_owned(),
             ..Additions::default()
         })?;
         let memory_bytes = std::array::from_fn(|index| plan.memory_bytes(index));

@@ -192,6 +192,12 @@ impl Client {
                         ));
                     }
                 }
+                Some(packet)
+                    if packet.text("/data/code") == Some("token_revoked")
+                        && self.run.cluster.restored_at.get().is_some() =>
+                {
+                    return Err("the restore has revoked the token".to_owned());
+                }
                 // Below level 10, an abandoned CONNECT can act like that of a second device.
                 Some(packet) if packet.data[0] == "roomcast:disconnect" => {
                     if self.rejects_late_attempts() {

@@ -156,7 +156,25 @@ async fn restore_all(
         run.until("liveness", has_joined).await;
         run.until_ready(&node).await;
     }
+    if cluster.setup.has_access {
+        accept_earlier_tokens(run).await;
+    }
     Some(())
+}
+
+/// The clients have no `iat`, because clocks jump by up to an hour.
+async fn accept_earlier_tokens(run: &Run) {
+    let lift = async || {
+        let node = pick(&run.cluster.running()).ok_or("no node is running")?;
+        let body = json!({ "token": "roomcast:before-restore" });
+        let lifted = api::post(&node, "/v1/lift-revocation", body).await;
+        match lifted.map_err(|error| error.to_string()) {
+            // An earlier attempt may have succeeded.
+            Err(error) if !error.contains("not_found") => Err(error),
+            _ => Ok(()),
+        }
+    };
+    run.until("liveness", lift).await;
 }
 
 async fn restore(file: &str, flags: Flags) -> Result<String, Failure> {

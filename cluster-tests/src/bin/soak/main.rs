@@ -264,10 +264,7 @@ fn spec(reference: &Reference, kinds: &[String], is_long: bool) -> ClusterSpec {
         disk_bytes: has_disks.then_some(DISK_BYTES),
         ..rules::configure(reference.spec())
     };
-    let seconds = |time: Duration| format!("{}s", time.as_secs());
-    let spec = spec
-        .flag("--resume-window", &seconds(RESUME_WINDOW))
-        .flag("--jwt-recheck", &seconds(TOKEN_LIFETIME / 2));
+    let spec = spec.flag("--resume-window", &format!("{}s", RESUME_WINDOW.as_secs()));
     match is_long {
         true => spec.flag("--retention-bytes", LONG_RUN_RETENTION_BYTES),
         false => spec,
@@ -314,7 +311,7 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
     );
     let reference = Reference::create(&Additions {
         room_rules: rules::lines(),
-        ..Additions::default()
+        policy: "\"chat*\" = { allow = \"publish\", except = true }".to_owned(),
     })?;
     let is_long = period >= LONG_RUN;
     let spec = spec(&reference, &kinds, is_long);

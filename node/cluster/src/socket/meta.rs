@@ -93,7 +93,7 @@ impl SenderAccess {
         self.replica.with_state(|state| {
             let session = state.own_session(&socket.id);
             let grant = session.and_then(|of| of.room_grant(room, unix_time().as_secs()));
-            grant.is_some_and(|of| Rights::parse_known(&of.permissions).contains(Rights::SENDER))
+            grant.is_some_and(|of| Rights::parse_known(of.rights()).contains(Rights::SENDER))
         })
     }
 }

@@ -160,7 +160,9 @@ metrics_table! {
     // Client tokens.
     Counter token_checks(outcome) "roomcast_token_checks_total"
         "Client tokens checked, by outcome: verified, later (the identity provider is \
-         unreachable), or the rejection code";
+         unreachable), token_premature (the client retries), or the rejection code";
+    Counter tokens_too_long() "roomcast_tokens_too_long_total"
+        "Client tokens rejected because their lifetime exceeds jwt_lifetime_max";
     Histogram token_skew() "roomcast_token_skew_seconds"
         "Seconds by which a token's issue time was ahead of this node's clock (clock skew)";
     Counter key_fetches(outcome) "roomcast_key_fetches_total"

@@ -39,10 +39,7 @@ impl Operations {
         }
         let revocation = revocation.issued_through(request.issued_through);
         revocation.target().map_err(Refusal::invalid)?;
-        let retention = match request.for_s {
-            0 => limits::REVOCATION_KEPT,
-            seconds => Duration::from_secs(seconds),
-        };
+        let retention = Duration::from_secs(request.for_s);
         if retention > limits::REVOCATION_KEPT_MAX {
             return Err(Refusal::invalid("for must be at most 366 days"));
         }

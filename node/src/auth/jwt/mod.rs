@@ -128,6 +128,8 @@ pub(crate) struct VerifiedToken {
     pub(crate) expires_s: u64,
     /// The `iat` claim, in Unix seconds.
     pub(crate) issued_s: Option<u64>,
+    /// How far the issuer's clock may have been ahead, in seconds.
+    pub(crate) lead_s: u64,
     /// The `jti` claim, by which the token can be revoked.
     pub(crate) id: Option<String>,
     /// The fingerprint of the signing key. `None` if a node before 0.4.0 verified the token.
@@ -230,6 +232,13 @@ impl<'a> UnverifiedToken<'a> {
         Err(InvalidToken::invalid(why))
     }
 
+    /// Turns the error for [`SignatureCheck::UnknownKey`] into a temporary one if the token names
+    /// its key, which this server may not have received yet. Otherwise, a wrong secret is the usual
+    /// cause, and the client must be told.
+    pub(crate) fn without_key(&self, error: InvalidToken) -> InvalidToken {
+        error.premature_if(self.key_id.is_some())
+    }
+
     /// Verifies the signature against `keys`.
     pub(crate) fn verify_signature(&self, keys: &Keys) -> SignatureCheck {
         let (id, message) = (self.key_id.as_deref(), self.message.as_bytes());
@@ -255,6 +264,7 @@ impl VerifiedToken {
         Some(Self {
             expires_s: times.expires_s,
             issued_s: times.issued_s,
+            lead_s: 0,
             id,
             signer: Some(signer),
             claims: Arc::new(claims.compact()),
@@ -276,6 +286,11 @@ impl VerifiedToken {
 pub(crate) const LEEWAY_S: u64 = 30;
 /// The error code for an expired token.
 pub(crate) const EXPIRED: &str = "token_expired";
+/// Marks a token that may soon be accepted. Its client retries, and never sees this code.
+pub(crate) const PREMATURE: &str = "token_premature";
+/// The most seconds until a token becomes valid for which its client retries. A clock drifts by
+/// less. A wrong time zone causes at least 15 minutes, and waiting does not correct it.
+const EARLY_MAX_S: u64 = 10 * 60;
 /// The error code for a token that is rejected for any other reason.
 const INVALID: &str = "token_invalid";
 
@@ -300,6 +315,11 @@ impl InvalidToken {
             code: INVALID,
             message: message.into(),
         }
+    }
+
+    fn premature_if(self, is_premature: bool) -> Self {
+        let code = if is_premature { PREMATURE } else { self.code };
+        Self { code, ..self }
     }
 
     fn expired(ago_s: u64) -> Self {
@@ -357,7 +377,7 @@ impl Times {
                     "it becomes valid in {ahead_s} s (`{name}`): the clock of the issuer or of \
                      this server is wrong"
                 );
-                return Err(InvalidToken::invalid(why));
+                return Err(InvalidToken::invalid(why).premature_if(ahead_s <= EARLY_MAX_S));
             }
         }
         Ok(())

@@ -175,12 +175,13 @@ fn a_rejection_gives_the_reason_without_revealing_the_token() {
         (json!({ "exp": -1 }), "its `exp` is not a time"),
         (
             json!({ "nbf": NOW_S + 31 }),
-            "it becomes valid in 31 s (`nbf`): the clock",
+            "token_premature: the token was rejected: it becomes valid in 31 s (`nbf`): the clock",
         ),
         (
             json!({ "iat": NOW_S + 90 }),
             "it becomes valid in 90 s (`iat`): the clock",
         ),
+        (json!({ "iat": NOW_S + 3600 }), "token_invalid"),
         (json!({ "nbf": [] }), "its `nbf` is not a time"),
         (json!({ "sub": null }), "it has no `sub`"),
         (json!({ "sub": "" }), "it has no `sub`"),

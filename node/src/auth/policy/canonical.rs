@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use super::rule::{Conditions, EventLimits, Rule};
-use super::{Permissions, Rights, Section};
+use super::{Permissions, Section};
 
 impl Permissions {
     /// Returns the statements, each as a JSON array.
@@ -58,18 +58,15 @@ fn facts(rule: &Rule) -> Vec<Value> {
         let EventLimits {
             names,
             bytes_max,
-            forbids_except,
-            forbids_volatile,
+            except,
+            volatile,
         } = limits;
         let names: Option<BTreeSet<_>> = names.as_ref().map(|names| names.iter().collect());
-        match forbids_volatile {
-            true => json!([names, bytes_max, forbids_except, "stored"]),
-            false => json!([names, bytes_max, forbids_except]),
-        }
+        json!([names, bytes_max, except, volatile])
     });
-    let publishes = rule.rights.contains(Rights::PUBLISH);
     let fact = |right: &str| {
-        let limits = limits.as_ref().filter(|_| right == "publish" || !publishes);
+        let is_limited = ["publish", "signal"].contains(&right) || !rule.rights.may_send();
+        let limits = limits.as_ref().filter(|_| is_limited);
         json!([rule.key, right, sorted(&rule.when), limits])
     };
     let rights = rule.rights.to_string();
@@ -138,7 +135,8 @@ mod tests {
             "a = { allow = 'publish', when.n = 1 }",
             "a = { allow = 'publish', events = ['e'] }",
             "a = { allow = 'publish', bytes_max = 1 }",
-            "a = { allow = 'publish', except = false }",
+            "a = { allow = 'publish', except = true }",
+            "a = 'signal'",
             "a = { allow = 'publish', volatile = false }",
             "a = { allow = 'join', volatile = false }",
             "connect = false",

@@ -66,11 +66,11 @@ impl Permissions {
             },
         };
         let check = |grants: &Grants| match (grants.rights_in(room), event) {
-            (rights, _) if !rights.allow(wanted) => Err(format!("it grants only `{rights}`")),
-            (_, Some(event)) => grants
+            (rights, Some(event)) if rights.may_send() => grants
                 .check_publish(room, event)
                 .map_err(|violation| violation.to_string()),
-            (_, None) => Ok(()),
+            (rights, None) if rights.allow(wanted) => Ok(()),
+            (rights, _) => Err(format!("it grants only `{rights}`")),
         };
         let mut rules: Vec<&Rule> = match claims {
             Some(_) => all.authenticated.iter().collect(),
@@ -91,7 +91,8 @@ impl Permissions {
             reasons.push(verdict(rule.line, &rule.key, check(&own).err().or(unmet)));
         }
         reasons.dedup();
-        if check(&Grants::of(&[], &[], claims)?).is_ok() {
+        let claimed = self.rooms_claim(namespace, claims);
+        if check(&Grants::of(&[], &[], claims, claimed)?).is_ok() {
             reasons.push(match check(&grants) {
                 Ok(()) => "the token's `rooms` claim allows it".to_owned(),
                 Err(problem) => format!("the token's `rooms` claim does not allow it: {problem}"),

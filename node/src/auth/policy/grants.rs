@@ -1,5 +1,6 @@
 //! What one client may do: the rules of its namespace, with its claims substituted.
 
+use std::iter::{once, once_with};
 use std::sync::Arc;
 
 use roomcast_proto::peer::SenderRooms;
@@ -8,11 +9,9 @@ use roomcast_types::rights::Rights;
 
 use super::ownership::{Reading, splits_uuid};
 use super::pattern::{Pattern, Room, SOCKET_PATTERN, expand};
+use super::rooms_claim::RoomsClaim;
 use super::rule::{EventFacts, EventLimits, Rule, Violation};
 use crate::auth::jwt::Claims;
-
-/// The claim that grants one token more than the rules do: `{"order:7": "join history"}`.
-const ROOMS_CLAIM: &str = "rooms";
 
 /// The number of ignored values that are described for one client.
 const IGNORED_MAX: usize = 16;
@@ -34,6 +33,9 @@ pub struct Grants {
     prefixes: Table,
     /// The grant for the private rooms of sockets.
     sockets: Grant,
+    /// The rules with limits, whether or not the client meets their conditions. Only their limits
+    /// count, which apply to the rights that tokens grant.
+    limited: Option<Arc<Grants>>,
     /// Describes the values that yield no room.
     ignored: Vec<String>,
     /// Whether the client may no longer be in the namespace, so that its room tokens are void.
@@ -46,32 +48,42 @@ struct Grant {
     rights: Rights,
     /// Whether the name contains a claim's value.
     has_value: bool,
-    /// Whether a rule grants `publish` without limits.
-    publishes_anything: bool,
-    /// The limits of the other rules that grant `publish`.
-    limits: Vec<Arc<EventLimits>>,
-    /// Whether a rule has `volatile = false`.
-    forbids_volatile: bool,
+    /// The rights from rules without limits.
+    unlimited: Rights,
+    /// The rights from each other rule, with its limits.
+    limited: Vec<(Rights, Arc<EventLimits>)>,
+    /// The rights from the token's `rooms` claim.
+    claimed: Rights,
 }
 
 impl Grant {
-    fn of(rights: Rights, limits: Option<&Arc<EventLimits>>) -> Self {
-        let publishes = rights.contains(Rights::PUBLISH);
+    fn of(rule: &Rule) -> Self {
+        let rights = rule.rights;
+        let mut grant = Self {
+            rights,
+            ..Self::default()
+        };
+        match &rule.limits {
+            Some(limits) => grant.limited = vec![(rights, Arc::clone(limits))],
+            None => grant.unlimited = rights,
+        }
+        grant
+    }
+
+    fn claimed(rights: Rights) -> Self {
         Self {
             rights,
-            has_value: false,
-            publishes_anything: publishes && limits.is_none(),
-            limits: Vec::from_iter(limits.filter(|_| publishes).cloned()),
-            forbids_volatile: limits.is_some_and(|limits| limits.forbids_volatile),
+            claimed: rights,
+            ..Self::default()
         }
     }
 
     fn absorb(&mut self, other: &mut Self) {
         self.rights = self.rights.and(other.rights);
         self.has_value |= other.has_value;
-        self.publishes_anything |= other.publishes_anything;
-        self.limits.append(&mut other.limits);
-        self.forbids_volatile |= other.forbids_volatile;
+        self.unlimited = self.unlimited.and(other.unlimited);
+        self.limited.append(&mut other.limited);
+        self.claimed = self.claimed.and(other.claimed);
     }
 }
 
@@ -132,10 +144,9 @@ impl Grants {
         // Allocations are rounded up, and a grant can have a list of limits.
         let entry_bytes = 2 * size_of::<(String, Grant)>();
         let names = self.rooms.names().chain(self.prefixes.names());
-        names
-            .chain(&self.ignored)
-            .map(|name| entry_bytes + name.len())
-            .sum()
+        let own = names.chain(&self.ignored);
+        let own: usize = own.map(|name| entry_bytes + name.len()).sum();
+        own + self.limited.as_deref().map_or(0, Self::bytes)
     }
 
     /// Shares the tables that are equal to those of the previous client, for which `recent` was
@@ -143,26 +154,32 @@ impl Grants {
     pub(crate) fn share(&mut self, recent: &mut Self) {
         self.rooms.share(&mut recent.rooms);
         self.prefixes.share(&mut recent.prefixes);
+        match self.limited == recent.limited {
+            true => self.limited.clone_from(&recent.limited),
+            false => recent.limited.clone_from(&self.limited),
+        }
     }
 
     /// Applies `rules` to a client. `all` has every rule of the namespace.
-    pub(super) fn of(rules: &[Rule], all: &[&Rule], claims: &Claims) -> Result<Self, TooMany> {
+    pub(super) fn of(
+        rules: &[Rule],
+        all: &[&Rule],
+        claims: &Claims,
+        own: RoomsClaim,
+    ) -> Result<Self, TooMany> {
         let mut grants = Self::default();
-        for rule in rules
-            .iter()
-            .filter(|rule| rule.when.unmet(claims).is_none())
-        {
-            grants.add(rule, all, claims)?;
+        for rule in rules {
+            if rule.when.unmet(claims).is_none() {
+                grants.add(rule, all, claims)?;
+            }
+            if rule.limits.is_some() {
+                Arc::make_mut(grants.limited.get_or_insert_default()).add(rule, all, claims)?;
+            }
         }
-        let own = claims.find(ROOMS_CLAIM).unwrap_or_default();
-        let mut added = Vec::new();
-        for (name, words) in own.as_object().into_iter().flatten() {
-            let rights = Rights::parse_known(words.as_str().unwrap_or_default());
-            let is_limited = rights.contains(Rights::PUBLISH) && grants.forbids_volatile(name);
-            let limits = is_limited.then(|| Arc::new(EventLimits::only_stored()));
-            added.push((name.clone(), Grant::of(rights, limits.as_ref())));
-        }
-        grants.rooms.extend(added);
+        let claimed = own.rooms.into_iter();
+        let claimed = claimed.map(|(name, rights)| (name, Grant::claimed(rights)));
+        grants.rooms.extend(claimed.collect());
+        grants.ignored.extend(own.problem);
         match grants.len() <= limits::GRANTED_ROOMS_MAX {
             true => Ok(grants),
             false => Err(TooMany),
@@ -177,8 +194,7 @@ impl Grants {
         claims: &Claims,
     ) -> Result<(), TooMany> {
         let Pattern::Rooms { parts, is_prefix } = &rule.rooms else {
-            let mut grant = Grant::of(rule.rights, rule.limits.as_ref());
-            self.sockets.absorb(&mut grant);
+            self.sockets.absorb(&mut Grant::of(rule));
             return Ok(());
         };
         let names_max = limits::GRANTED_ROOMS_MAX.saturating_sub(self.len());
@@ -193,7 +209,7 @@ impl Grants {
             }
             let grant = Grant {
                 has_value: !expansion.values.is_empty(),
-                ..Grant::of(rule.rights, rule.limits.as_ref())
+                ..Grant::of(rule)
             };
             added.push((expansion.name, grant));
         }
@@ -240,26 +256,20 @@ impl Grants {
             .fold(Rights::default(), |rights, grant| rights.and(grant.rights))
     }
 
-    /// Whether a rule for the room has `volatile = false`. Room tokens and the `rooms` claim
-    /// cannot state limits, so they inherit this one.
-    pub(crate) fn forbids_volatile(&self, room: &str) -> bool {
-        self.matching(Room::Named(room))
-            .any(|grant| grant.forbids_volatile)
-    }
-
-    /// Checks that one rule allows all properties of an event.
+    /// Checks that one rule, or the `rooms` claim, allows all properties of an event.
     pub(crate) fn check_publish(
         &self,
         room: Room<'_>,
         event: EventFacts<'_>,
     ) -> Result<(), Violation> {
-        let mut closest = Violation::Room;
+        let (mut closest, unstated) = (Violation::Room, EventLimits::default());
         for grant in self.matching(room) {
-            if grant.publishes_anything {
-                return Ok(());
-            }
-            for limits in &grant.limits {
-                match limits.check(event) {
+            let limited = grant.limited.iter().map(|(rights, it)| (*rights, &**it));
+            let rules = once((grant.unlimited, &unstated)).chain(limited);
+            let by_rules = rules.map(|(rights, limits)| limits.check(rights, event));
+            let by_claim = || self.check_token_publish(room, grant.claimed, &unstated, event);
+            for checked in by_rules.chain(once_with(by_claim)) {
+                match checked {
                     Ok(()) => return Ok(()),
                     Err(violation) => closest = closest.max(violation),
                 }
@@ -268,10 +278,25 @@ impl Grants {
         Err(closest)
     }
 
+    /// Checks that the rights from a token allow an event. A token overrides only the limits that
+    /// it states. It inherits the others from every rule for the room.
+    pub(crate) fn check_token_publish(
+        &self,
+        room: Room<'_>,
+        rights: Rights,
+        stated: &EventLimits,
+        event: EventFacts<'_>,
+    ) -> Result<(), Violation> {
+        stated.check(rights, event)?;
+        let grants = self.limited.iter().flat_map(|all| all.matching(room));
+        let mut inherited = grants.flat_map(|grant| &grant.limited);
+        inherited.try_for_each(|(_, limits)| limits.check_unless_stated(stated, event))
+    }
+
     /// Whether the client may publish to the private rooms of sockets.
     #[must_use]
     pub fn reaches_sockets(&self) -> bool {
-        self.sockets.rights.contains(Rights::PUBLISH)
+        self.sockets.rights.may_send()
     }
 
     /// Returns the rooms that the client joins automatically.

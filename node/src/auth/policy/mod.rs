@@ -19,6 +19,7 @@
 //! - `pattern`: the rooms that a rule applies to.
 //! - `ownership`: which value owns a room that several values could name.
 //! - `grants`: the rules with one client's claims substituted.
+//! - `rooms_claim`: the rights that a token's `rooms` claim adds.
 //! - `explain`: names the rules that allow or deny an action.
 //! - `warnings`: finds probable mistakes in a valid policy.
 //! - `near_miss`: finds restrictions that a typing mistake has turned into something else.
@@ -32,6 +33,7 @@ mod near_miss;
 mod ownership;
 mod parse;
 mod pattern;
+mod rooms_claim;
 mod rule;
 mod section;
 mod warnings;
@@ -43,7 +45,8 @@ pub use grants::{Grants, TooMany};
 pub(crate) use pattern::Room;
 use roomcast_platform::files::text;
 pub use roomcast_types::rights::Rights;
-pub(crate) use rule::{EventFacts, Violation, check_event_name};
+use rooms_claim::RoomsClaim;
+pub(crate) use rule::{EventFacts, EventLimits, SIZE_FORM, Violation, check_event_name};
 use section::Section;
 pub(crate) use warnings::has_placeholder;
 
@@ -120,8 +123,13 @@ impl Permissions {
         };
         match (claims, &rules.guests) {
             _ if rules.excludes(namespace, claims) => Ok(None),
-            (Some(claims), _) => Grants::of(&rules.authenticated, &rules.all(), claims).map(Some),
-            (None, Some(guests)) => Grants::of(guests, &[], &Claims::default()).map(Some),
+            (Some(claims), _) => {
+                let own = self.rooms_claim(namespace, claims);
+                Grants::of(&rules.authenticated, &rules.all(), claims, own).map(Some)
+            }
+            (None, Some(guests)) => {
+                Grants::of(guests, &[], &Claims::default(), RoomsClaim::default()).map(Some)
+            }
             (None, None) => Ok(None),
         }
     }

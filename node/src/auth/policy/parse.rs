@@ -12,7 +12,7 @@ use super::Permissions;
 use super::binding::Binding;
 use super::near_miss::resembled_key;
 use super::pattern::Pattern;
-use super::rule::{ClientRule, Condition, Conditions, EventLimits, Rule};
+use super::rule::{ClientRule, Condition, Conditions, EVENTS_FORM, EventLimits, Rule, SIZE_FORM};
 use super::section::Section;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
@@ -208,18 +208,17 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
             "allow" => {}
             "when" => when = Conditions(conditions("", item)?),
             "events" => limits.names = Some(event_names(item)?),
-            "bytes_max" => {
-                let bytes = size(item.get_ref()).filter(|bytes| *bytes > 0);
-                let problem = "needs a positive size in `bytes_max`, for example 4096 or \"4KiB\"";
-                limits.bytes_max = Some(bytes.ok_or(problem)?);
-            }
+            "bytes_max" => limits.bytes_max = Some(size(item.get_ref()).ok_or(SIZE_FORM)?),
+            // A rule that spells out a default equals the rule without that key.
             "except" => {
                 let is_allowed = item.get_ref().as_bool();
-                limits.forbids_except = !is_allowed.ok_or("needs true or false in `except`")?;
+                let is_allowed = is_allowed.ok_or("needs true or false in `except`")?;
+                limits.except = is_allowed.then_some(true);
             }
             "volatile" => {
                 let is_allowed = item.get_ref().as_bool();
-                limits.forbids_volatile = !is_allowed.ok_or("needs true or false in `volatile`")?;
+                let is_allowed = is_allowed.ok_or("needs true or false in `volatile`")?;
+                limits.volatile = (!is_allowed).then_some(false);
             }
             name => {
                 return Err(format!(
@@ -229,14 +228,12 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
             }
         }
     }
-    // Without `publish`, this limit still applies to the rights that tokens grant.
-    let is_for_tokens = limits == EventLimits::only_stored();
-    let limits = (limits != EventLimits::default()).then(|| Arc::new(limits));
-    if limits.is_some() && !is_for_tokens && !rights.contains(Rights::PUBLISH) {
-        return Err(
-            "has `events`, `bytes_max` or `except`, but does not allow `publish`".to_owned(),
-        );
+    limits.validate(rights)?;
+    // The other limits also apply to the rights that tokens grant.
+    if limits.except.is_some() && !rights.may_send() {
+        return Err("has `except`, but does not allow `publish` or `signal`".to_owned());
     }
+    let limits = (limits != EventLimits::default()).then(|| Arc::new(limits));
     Ok(Rule {
         line,
         key: key.to_owned(),
@@ -272,14 +269,10 @@ fn conditions(path: &str, item: &Item<'_>) -> Result<Vec<Condition>, String> {
 }
 
 fn event_names(item: &Item<'_>) -> Result<Vec<String>, &'static str> {
-    let name = |item: &Item<'_>| {
-        let name = item.get_ref().as_str()?;
-        let has_inner_star = name.strip_suffix('*').unwrap_or(name).contains('*');
-        (!has_inner_star).then(|| name.to_owned())
-    };
-    let items = item.get_ref().as_array().filter(|items| !items.is_empty());
+    let name = |item: &Item<'_>| item.get_ref().as_str().map(str::to_owned);
+    let items = item.get_ref().as_array();
     let names = items.and_then(|items| items.iter().map(name).collect());
-    names.ok_or("needs a list of names in `events`, for example [\"chat\", \"cursor:*\"]")
+    names.ok_or(EVENTS_FORM)
 }
 
 fn size(value: &DeValue<'_>) -> Option<usize> {

@@ -103,10 +103,11 @@ impl Pattern {
         let problem = match self {
             Self::Sockets
                 if rights == Rights::default()
-                    || !Rights::SENDER.and(Rights::PUBLISH).contains(rights) =>
+                    || !(Rights::SENDER.and(Rights::PUBLISH).and(Rights::SIGNAL))
+                        .contains(rights) =>
             {
-                "matches the private rooms of sockets, where only \"publish\" and \"sender\" can \
-                 be allowed"
+                "matches the private rooms of sockets, where only \"publish\", \"signal\" and \
+                 \"sender\" can be allowed"
             }
             Self::Rooms {
                 is_prefix: true, ..

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use roomcast_types::rights::Rights;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::pattern::Pattern;
@@ -16,6 +17,11 @@ const HANDLER_EVENTS: [&str; 2] = ["left", "presence"];
 /// The claims whose text is a list with spaces (RFC 8693, 4.2). Microsoft Entra ID uses `scp`.
 const SCOPE_CLAIMS: [&str; 2] = ["scope", "scp"];
 
+pub(super) const EVENTS_FORM: &str =
+    "needs a list of names in `events`, for example [\"chat\", \"cursor:*\"]";
+pub(crate) const SIZE_FORM: &str =
+    "needs a positive size in `bytes_max`, for example 4096 or \"4KiB\"";
+
 /// Grants rights in rooms. Rules only add rights, so their order does not matter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rule {
@@ -26,7 +32,7 @@ pub(super) struct Rule {
     pub(super) rooms: Pattern,
     pub(super) rights: Rights,
     pub(super) when: Conditions,
-    /// Restricts the `publish` right of this rule.
+    /// Restricts `publish` and `signal`, whether this rule grants them or a token does.
     pub(super) limits: Option<Arc<EventLimits>>,
 }
 
@@ -98,17 +104,22 @@ impl fmt::Display for Condition {
     }
 }
 
-/// The events that a rule lets a client publish.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct EventLimits {
-    /// Exact names, or prefixes followed by `*`. `None` allows every name.
-    pub(super) names: Option<Vec<String>>,
+/// The events that a rule or a room token lets a client publish. `None` is a limit that is not
+/// stated. Sessions store the limits of room tokens as JSON, so the names never change.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub(crate) struct EventLimits {
+    /// Exact names, or prefixes followed by `*`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) names: Option<Vec<String>>,
     /// The maximum size of the name, the arguments, the attachments and the names in `except`.
-    pub(super) bytes_max: Option<usize>,
-    /// Whether `except` may name only the publisher's own socket.
-    pub(super) forbids_except: bool,
-    /// Whether every event must be stored.
-    pub(super) forbids_volatile: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) bytes_max: Option<usize>,
+    /// Whether `except` may name more than the publisher's own socket. By default, it may not.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) except: Option<bool>,
+    /// Whether an event may be volatile. By default, it may.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) volatile: Option<bool>,
 }
 
 /// The properties of a publish that a rule can restrict.
@@ -124,14 +135,17 @@ pub(crate) struct EventFacts<'a> {
 /// Why a client may not publish an event. A later variant is closer to being allowed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Violation {
-    /// No rule grants `publish` in the room.
+    /// No rule grants `publish` or `signal` in the room.
     #[error("the rule does not grant `publish`")]
     Room,
+    /// The event would be stored.
+    #[error("the event must be volatile, because `signal` allows no others")]
+    Stored,
     /// The name is none of these.
     #[error("the event's name must be {}", alternatives(.0))]
     Name(Vec<String>),
     /// The event would be hidden from other members of the room.
-    #[error("`except` may name only the publisher's own socket")]
+    #[error("without `except = true`, `except` may name only the publisher's own socket")]
     Except,
     /// The event would leave no history.
     #[error("the event must not be volatile")]
@@ -142,25 +156,54 @@ pub(crate) enum Violation {
 }
 
 impl EventLimits {
-    /// `volatile = false`, and no other limit.
-    pub(super) fn only_stored() -> Self {
-        Self {
-            forbids_volatile: true,
-            ..Self::default()
+    /// Says why the limits are invalid, or contradict the rights that they come with.
+    pub(crate) fn validate(&self, rights: Rights) -> Result<(), &'static str> {
+        let has_inner_star = |name: &String| name.strip_suffix('*').unwrap_or(name).contains('*');
+        let is_invalid = |names: &Vec<String>| names.is_empty() || names.iter().any(has_inner_star);
+        if self.names.as_ref().is_some_and(is_invalid) {
+            Err(EVENTS_FORM)
+        } else if self.bytes_max == Some(0) {
+            Err(SIZE_FORM)
+        } else if self.volatile == Some(false) && rights.contains(Rights::SIGNAL) {
+            Err("has `volatile = false`, but `signal` allows only volatile events")
+        } else {
+            Ok(())
         }
     }
 
-    pub(super) fn check(&self, event: EventFacts<'_>) -> Result<(), Violation> {
+    /// Checks that `rights`, within these limits, allow an event.
+    pub(super) fn check(&self, rights: Rights, event: EventFacts<'_>) -> Result<(), Violation> {
+        if !rights.may_send() {
+            return Err(Violation::Room);
+        }
+        if !rights.contains(Rights::PUBLISH) && !event.is_volatile {
+            return Err(Violation::Stored);
+        }
+        if event.excludes_others && self.except != Some(true) {
+            return Err(Violation::Except);
+        }
+        self.check_unless_stated(&Self::default(), event)
+    }
+
+    /// Checks an event's name, size and class, but skips each limit that `own` states.
+    pub(super) fn check_unless_stated(
+        &self,
+        own: &Self,
+        event: EventFacts<'_>,
+    ) -> Result<(), Violation> {
         let EventFacts { name, bytes, .. } = event;
         let fits = |pattern: &String| match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
             None => name == pattern,
         };
-        match (&self.names, self.bytes_max) {
-            (Some(names), _) if !names.iter().any(fits) => Err(Violation::Name(names.clone())),
-            _ if self.forbids_except && event.excludes_others => Err(Violation::Except),
-            _ if self.forbids_volatile && event.is_volatile => Err(Violation::Volatile),
-            (_, Some(max)) if bytes > max => Err(Violation::Size(max)),
+        match (
+            self.names.as_ref().filter(|_| own.names.is_none()),
+            self.volatile.filter(|_| own.volatile.is_none()),
+            self.bytes_max.filter(|_| own.bytes_max.is_none()),
+        ) {
+            (Some(names), ..) if !names.iter().any(fits) => Err(Violation::Name(names.clone())),
+            (_, Some(false), _) if event.is_volatile => Err(Violation::Volatile),
+            (.., Some(max)) if bytes > max => Err(Violation::Size(max)),
             _ => Ok(()),
         }
     }

@@ -104,6 +104,34 @@ fn a_token_can_grant_extra_rooms_and_its_values_are_not_patterns() {
 }
 
 #[test]
+fn a_rooms_claim_applies_in_one_namespace() {
+    let (bare, named) = (json!({ "r": "join" }), json!({ "/o-a": { "r": "join" } }));
+    let (one, two) = (json!("a"), json!(["a", "b"]));
+    let orgs = "['/o-{org}']\n['/staff']\nconnect.when.role = 'staff'";
+    for (policy, org, rooms, namespace, is_granted, is_reported) in [
+        (orgs, &one, &bare, "/o-a", true, false),
+        (orgs, &two, &bare, "/o-a", false, true),
+        (orgs, &two, &named, "/o-a", true, false),
+        (orgs, &two, &named, "/o-b", false, false),
+        ("['/o-{org}/*']", &one, &bare, "/o-a/x", false, true),
+        ("['/o-*']", &one, &bare, "/o-*", false, true),
+        ("['/chat']", &one, &bare, "/chat", true, false),
+        ("['/']\n['/chat']", &one, &bare, "/", true, false),
+        ("['/']\n['/chat']", &one, &bare, "/chat", false, true),
+    ] {
+        let token = claims(json!({ "org": org, "rooms": rooms }));
+        let permissions = Permissions::parse(policy).unwrap();
+        let grants = permissions.grants(namespace, Some(&token)).unwrap();
+        let grants = grants.unwrap();
+        assert_eq!(
+            (grants.rights("r").may_be_in(), !grants.ignored().is_empty()),
+            (is_granted, is_reported),
+            "{policy} {org} {rooms} {namespace}"
+        );
+    }
+}
+
+#[test]
 fn a_token_that_expands_to_too_many_rooms_is_rejected() {
     let permissions = Permissions::parse("[\"/\"]\n\"{a}:{b}\" = \"join\"").unwrap();
     let numbers = |count: usize| (0..count).collect::<Vec<_>>();
@@ -169,8 +197,12 @@ fn an_invalid_rule_is_rejected_with_its_line() {
         (r#"b = { allow = "join", when = {} }"#, "needs claims"),
         (r#"b = { allow = "join", when = { x = [] } }"#, "for `x`"),
         (
-            r#"b = { allow = "join", bytes_max = 9 }"#,
+            r#"b = { allow = "join", except = true }"#,
             "does not allow `publish`",
+        ),
+        (
+            r#"b = { allow = "signal", volatile = false }"#,
+            "only volatile events",
         ),
         (r#"b = { allow = "publish", bytes_max = 0 }"#, "positive"),
         (r#"b = { allow = "publish", except = [] }"#, "true or false"),

@@ -5,14 +5,18 @@
 //! - `key_files`: reads the files with secrets and public keys.
 //! - `fetch`: fetches those keys over HTTP.
 //! - `copies`: copies of those keys, for use while the provider is unreachable.
+//! - `identities`: keeps the users of different providers apart.
+//! - `times`: keeps tokens from escaping a revocation through their times.
 //!
 //! [`TokenVerifier`] only establishes that a token is authentic. The policy decides what it allows.
 
 mod copies;
 mod fetch;
+mod identities;
 mod key_files;
 mod provider;
 mod settings;
+mod times;
 
 #[cfg(test)]
 mod tests;
@@ -26,6 +30,7 @@ pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
 use http::Uri;
 use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
+pub(crate) use identities::IdentityPrefixes;
 pub(crate) use key_files::{check_key_file, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 use parking_lot::Mutex;
 use provider::Provider;
@@ -38,6 +43,7 @@ use roomcast_platform::shutdown::Tasks;
 use serde_json::Value;
 pub use settings::TokenCookie;
 pub(crate) use settings::{JwksUrl, JwtSettings, is_safe_source};
+use times::TokenTimes;
 
 use crate::auth::jwt::{
     Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
@@ -58,6 +64,8 @@ pub(crate) struct TokenVerifier {
     providers: Vec<Arc<Provider>>,
     audience: Vec<Expected>,
     identity_claim: String,
+    identity_prefixes: IdentityPrefixes,
+    times: TokenTimes,
     cookie: Option<TokenCookie>,
     cache: TokenCache,
 }
@@ -112,6 +120,8 @@ impl TokenVerifier {
             providers,
             audience: config.audience.clone(),
             identity_claim: config.identity_claim.clone(),
+            identity_prefixes: config.identity_prefixes.clone(),
+            times: TokenTimes::new(config.lifetime_max),
             cookie: config.cookie.clone(),
             cache: TokenCache::default(),
         }))
@@ -173,15 +183,25 @@ impl TokenVerifier {
 
     /// Whether the key that signed a token is known to have been removed from its source.
     pub(crate) fn is_key_removed(&self, token: &VerifiedToken) -> bool {
-        let Some(signer) = token.signer else {
-            return false;
-        };
+        (token.signer).is_some_and(|signer| self.lacks_key(signer, self.provider_of(token)))
+    }
+
+    /// Returns a token's issuer, if it is one of the providers.
+    pub(crate) fn provider_of(&self, token: &VerifiedToken) -> Option<&str> {
+        if self.providers.is_empty() {
+            return None;
+        }
+        let issuer = token.claims.find("iss")?;
+        Some(self.provider(issuer.as_str())?.issuer())
+    }
+
+    /// Whether the key with this fingerprint is known to be missing from its source.
+    pub(crate) fn lacks_key(&self, signer: u64, provider: Option<&str>) -> bool {
         let is_in = |file: &Watched<Keys>| file.get().contains(signer);
         if self.secrets.as_ref().is_some_and(is_in) {
             return false;
         }
-        let issuer = token.claims.find("iss");
-        match self.provider(issuer.as_deref().and_then(Value::as_str)) {
+        match self.provider(provider) {
             Some(provider) => !provider.may_have_key(signer),
             None => !self.public.as_ref().is_some_and(is_in),
         }
@@ -201,11 +221,8 @@ impl TokenVerifier {
         }
         let token = UnverifiedToken::read(text)?.identified_by(self.identity_claim());
         token.check(&self.audience, now_s)?;
-        let (verified, keys) = self.verify_signature(text, token).await?;
-        let ahead_s = verified.issued_s.unwrap_or_default().saturating_sub(now_s);
-        if ahead_s > 0 {
-            metrics::token_skew().record(ahead_s as f64);
-        }
+        let (mut verified, keys) = self.verify_signature(text, token).await?;
+        self.times.admit(&mut verified, now_s)?;
         let verified = Arc::new(verified);
         let entry = (Arc::clone(&verified), Arc::downgrade(&keys));
         let bytes = CACHE_ENTRY_BYTES + verified.claims.bytes();
@@ -227,7 +244,10 @@ impl TokenVerifier {
         } else {
             if let Some(provider) = self.provider(token.issuer()) {
                 drop(token);
-                return provider.verify_signature(text, self.identity_claim()).await;
+                let claim = self.identity_claim();
+                let (mut verified, keys) = provider.verify_signature(text, claim).await?;
+                (self.identity_prefixes).apply(provider.issuer(), claim, &mut verified)?;
+                return Ok((verified, keys));
             }
             let public = self.public.as_ref();
             public.ok_or_else(|| self.rejection(&token, NO_ISSUER))?
@@ -235,8 +255,10 @@ impl TokenVerifier {
         let keys = file.get();
         match token.verify_signature(&keys) {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
-            SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
-                Err(self.rejection(&token, BAD_SIGNATURE).into())
+            SignatureCheck::Invalid => Err(self.rejection(&token, BAD_SIGNATURE).into()),
+            SignatureCheck::UnknownKey => {
+                let error = self.rejection(&token, BAD_SIGNATURE);
+                Err(token.without_key(error).into())
             }
         }
     }

@@ -151,9 +151,11 @@ impl Provider {
         match verify(&keys)? {
             SignatureCheck::Valid(verified) => Ok((verified, keys)),
             SignatureCheck::UnknownKey if state.is_unreachable => Err(VerifyError::Unavailable),
-            SignatureCheck::Invalid | SignatureCheck::UnknownKey => {
-                Err(InvalidToken::invalid(BAD_SIGNATURE).into())
+            SignatureCheck::UnknownKey => {
+                let error = InvalidToken::invalid(BAD_SIGNATURE);
+                Err(UnverifiedToken::read(text)?.without_key(error).into())
             }
+            SignatureCheck::Invalid => Err(InvalidToken::invalid(BAD_SIGNATURE).into()),
         }
     }
 

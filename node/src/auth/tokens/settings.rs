@@ -7,6 +7,7 @@ use std::time::Duration;
 use http::Uri;
 use roomcast_platform::https::{is_http, is_loopback, redacted, uses_tls};
 
+use super::IdentityPrefixes;
 use crate::auth::jwt::Expected;
 
 /// The sources of verification keys for client tokens, and the claims that tokens must have.
@@ -18,6 +19,8 @@ pub(crate) struct JwtSettings {
     pub(crate) jwks_urls: Vec<JwksUrl>,
     /// The claim that identifies the user.
     pub(crate) identity_claim: String,
+    /// What precedes the identities of each provider.
+    pub(crate) identity_prefixes: IdentityPrefixes,
     /// The accepted audiences. A token must match one of them, unless the list is empty.
     pub(crate) audience: Vec<Expected>,
     /// The file with the secrets that the application's server signs tokens with.
@@ -26,9 +29,8 @@ pub(crate) struct JwtSettings {
     pub(crate) key_file: Option<PathBuf>,
     /// The cookie that may carry a token.
     pub(crate) cookie: Option<TokenCookie>,
-    /// The minimum lifetime of a connection before token expiry closes it. With `None`, expiry
-    /// never closes a connection.
-    pub(crate) recheck: Option<Duration>,
+    /// The longest lifetime of a token, and thus the duration of a revocation.
+    pub(crate) lifetime_max: Duration,
 }
 
 impl JwtSettings {

@@ -24,6 +24,10 @@ impl TokenVerifier {
         config.secret_file = Some(path.to_owned());
         Self::open(&config, None)
     }
+
+    pub(crate) fn reload_secrets(&self) {
+        assert!(self.secrets.iter().all(Watched::reload_now));
+    }
 }
 
 fn open(config: &JwtSettings) -> Result<Arc<TokenVerifier>, String> {
@@ -224,4 +228,98 @@ async fn the_identity_claim_replaces_sub_without_a_fallback() {
     }
     let error = refusal(&tokens, &signed(json!({}))).await;
     assert!(error.contains("it has no `user.id` claim"), "{error}");
+}
+
+fn with_secret() -> (Arc<TokenVerifier>, tempfile::NamedTempFile) {
+    let secrets = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(secrets.path(), SECRET).unwrap();
+    (
+        TokenVerifier::from_secrets(secrets.path()).unwrap(),
+        secrets,
+    )
+}
+
+#[tokio::test]
+async fn a_token_that_could_outlive_a_revocation_is_rejected() {
+    let (tokens, _file) = with_secret();
+    let max_s = crate::auth::TokenLifetime::default().0.as_secs();
+    assert_eq!(config().lifetime_max.as_secs(), max_s);
+    for (issued_s, expires_s, is_valid) in [
+        (Some(NOW_S), NOW_S + max_s, true),
+        (None, NOW_S + max_s, true),
+        (Some(NOW_S), NOW_S + max_s + 60, false),
+        (Some(NOW_S - max_s), NOW_S + 60, false),
+        (None, u64::MAX, false),
+    ] {
+        let text = token_by_secret(&claims(json!({ "iat": issued_s, "exp": expires_s })));
+        match is_valid {
+            true => assert!(tokens.verify_at(&text, NOW_S).await.is_ok()),
+            false => assert!(refusal(&tokens, &text).await.contains("jwt-lifetime-max")),
+        }
+    }
+}
+
+#[tokio::test]
+async fn tokens_count_as_older_only_while_a_clock_is_known_to_be_ahead() {
+    let (tokens, _file) = with_secret();
+    for (issued_s, now_s, lead_s) in [
+        (0, 0, 0),
+        (1, 0, 0),
+        (20, 0, LEEWAY_S),
+        (21, 600, LEEWAY_S),
+        (4000, 4000, 0),
+    ] {
+        let times = json!({ "iat": NOW_S + issued_s, "exp": NOW_S + 9000 });
+        let text = token_by_secret(&claims(times));
+        let verified = tokens.verify_at(&text, NOW_S + now_s).await.unwrap();
+        assert_eq!(verified.lead_s, lead_s, "{issued_s} at {now_s}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_token_that_names_its_unknown_key_is_retried() {
+    let (tokens, _file) = with_secret();
+    for (id, code) in [
+        (json!("next"), "token_premature"),
+        (json!(null), "token_invalid"),
+    ] {
+        let header = json!({ "alg": "HS256", "kid": id });
+        let text = token(&header, &claims(json!({})), "another secret");
+        assert!(refusal(&tokens, &text).await.starts_with(code));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_users_of_different_issuers_have_different_identities() {
+    const OTHER: &str = "https://b.example/";
+    let prefixes = [(ISSUER, ""), (OTHER, "b:")].map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let config = JwtSettings {
+        identity_prefixes: IdentityPrefixes(prefixes.into()),
+        ..config()
+    };
+    for (issuer, sub, identity) in [
+        (ISSUER, "ada", Some("ada")),
+        (OTHER, "ada", Some("b:ada")),
+        (OTHER, "b:ada", Some("b:b:ada")),
+        (ISSUER, "b:ada", None),
+    ] {
+        let (tokens, tasks) = (
+            with_provider(&config, issuer, file("set.json")),
+            Tasks::new(),
+        );
+        tokens.start(Arc::new(MemoryStore::default()), &tasks);
+        let all = claims(json!({ "iss": issuer, "sub": sub }));
+        let text = token(&json!({ "alg": "RS256" }), &all, "rsa");
+        let claims = tokens
+            .verify_at(&text, NOW_S)
+            .await
+            .ok()
+            .map(|it| Arc::clone(&it.claims));
+        assert_eq!(claims.as_ref().and_then(|it| it.subject()), identity);
+        assert_eq!(
+            claims.map(|it| it.texts("sub").concat()).as_deref(),
+            identity
+        );
+        tasks.stop();
+    }
 }

@@ -285,14 +285,11 @@ pub struct JwtConfig {
     pub key_file: Option<PathBuf>,
     /// The cookie that may carry a token.
     pub cookie: Option<TokenCookie>,
-    /// The minimum lifetime of a connection before token expiry closes it. With `None`, expiry
-    /// never closes a connection.
-    pub recheck: Option<Duration>,
 }
 
 view! {
     JwtConfig of JwtSettings:
-    issuers, audience, secret_file, key_file, cookie, recheck
+    issuers, audience, secret_file, key_file, cookie
 }
 
 impl JwtConfig {

@@ -87,21 +87,40 @@ fn cookie_origins_follow_the_cors_origins() {
 fn tokens_are_off_until_there_is_a_key() {
     let config = check(&[]).unwrap();
     assert!(!config.is_given());
-    assert_eq!(config.recheck, Some(Duration::from_secs(900)));
     let refused = check(&[("jwt-cookie", "session")]).unwrap_err();
     assert!(
         refused.contains("token verification is not configured"),
         "{refused}"
     );
-    assert_eq!(check(&[("jwt-recheck", "off")]).unwrap().recheck, None);
+}
+
+#[test]
+fn each_of_several_issuers_needs_a_prefix_for_its_identities() {
+    let issuers = ("jwt-issuers", "https://a.example,https://b.example");
+    let prefixed = |text| {
+        check(&[
+            issuers,
+            ("jwt-audience", "a"),
+            ("jwt-identity-prefixes", text),
+        ])
+    };
+    assert!(prefixed("https://a.example=,https://b.example=b:").is_ok());
+    for error in [
+        check(&[issuers, ("jwt-audience", "a")]).unwrap_err(),
+        prefixed("https://b.example=b:").unwrap_err(),
+    ] {
+        assert!(error.contains("lacks `https://a.example`"), "{error}");
+    }
 }
 
 #[test]
 fn a_key_set_url_belongs_to_exactly_one_issuer() {
-    let url = "http://keys.example/certs?p=1";
-    let read = |issuers, urls: &str| {
+    let url = "https://keys.example/certs?p=1";
+    let read = |issuers: &str, urls: &str| {
+        let prefixes = format!("{}=", issuers.replace(',', "=,"));
         let config = serve(&[
             ("jwt-issuers", issuers),
+            ("jwt-identity-prefixes", &prefixes),
             ("jwt-audience", "r"),
             ("jwt-jwks-urls", urls),
         ])?;

@@ -107,7 +107,8 @@ jwt-audience | rooms | is set, but token verification is not configured => jwt-i
 jwt-secret-file | nowhere | `nowhere` cannot be read: No such file or directory (os error 2) => a
 jwt-key-file | src | `src` cannot be read: Is a directory (os error 21) => a file with public keys
 jwt-cookie | a b | `a b` is not a valid cookie name => a name of letters
-jwt-recheck | 2d | `2d` is not a valid duration => off, or a duration
+jwt-lifetime-max | 366d | `366d` is not a valid duration => a duration from 1s to 365d
+jwt-identity-prefixes | a=b | has `a`, which is not in jwt-issuers => ISSUER=PREFIX
 client-tls-cert-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file \
     with the certificate,
 client-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the \
@@ -169,6 +170,7 @@ api-token-file @/secret
 jwt-issuers https://a.example
 jwt-jwks-urls https://a.example/keys
 jwt-identity-claim user
+jwt-identity-prefixes https://a.example=a:
 jwt-audience rooms
 jwt-secret-file @/secret
 jwt-key-file testdata/jwt/set.json

@@ -14,7 +14,7 @@ use crate::config::Permissions;
 use crate::pubsub::Authorizer;
 use crate::socketio::testing::Wire;
 
-const SECRET: &str = "a secret of thirty-two bytes or more";
+pub(super) const SECRET: &str = "a secret of thirty-two bytes or more";
 const FILE: &str = r#"
 ["/"]
 "join"        = "join"
@@ -54,7 +54,8 @@ pub(super) struct Guarded {
     tasks: Tasks,
     permissions: Watched<Permissions>,
     pub(super) authorizer: Authorizer,
-    _dir: TempDir,
+    tokens: Arc<TokenVerifier>,
+    dir: TempDir,
 }
 
 impl Guarded {
@@ -86,8 +87,7 @@ impl Guarded {
         let tokens = TokenVerifier::from_secrets(&secrets).unwrap();
         let guests = authorizer.clone();
         let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
-        let authenticator =
-            Authenticator::new(tokens, Some(std::time::Duration::ZERO), takes_guests);
+        let authenticator = Authenticator::new(Arc::clone(&tokens), takes_guests);
         let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer.clone()));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
@@ -101,7 +101,8 @@ impl Guarded {
             tasks,
             permissions,
             authorizer,
-            _dir: dir,
+            tokens,
+            dir,
         }
     }
 
@@ -109,6 +110,11 @@ impl Guarded {
         roomcast_types::fuzz::replace_file(&self.file, policy.as_bytes());
         assert!(self.permissions.reload_now(), "{policy}");
         self.authorizer.recheck_all();
+    }
+
+    pub(super) fn set_secrets(&self, secrets: &str) {
+        std::fs::write(self.dir.path().join("jwt-secret"), secrets).unwrap();
+        self.tokens.reload_secrets();
     }
 
     pub(super) fn io(&self) -> Io {
@@ -139,7 +145,7 @@ impl Guarded {
     }
 }
 
-fn now_s() -> u64 {
+pub(super) fn now_s() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.unwrap().as_secs()
 }

@@ -169,7 +169,9 @@ async fn scrolling_back_yields_each_event_once_when_pages_are_cut() {
 
 #[tokio::test]
 async fn the_size_limit_of_a_rule_counts_excluded_rooms() {
-    let guarded = Guarded::with_policy("['/']\nr = { allow = 'publish', bytes_max = 50 }").await;
+    let guarded =
+        Guarded::with_policy("['/']\nr = { allow = 'publish', bytes_max = 50, except = true }")
+            .await;
     let mut eve = user(&guarded, "eve", json!(1)).await;
     for (length, outcome) in [(1, "ok"), (50, "too_large")] {
         let target = json!({ "rooms": ["r"], "except": ["x".repeat(length)] });
@@ -206,7 +208,7 @@ async fn an_exceeded_limit_is_named() {
 
 #[tokio::test]
 async fn a_rule_can_forbid_hiding_an_event_from_other_members() {
-    let guarded = Guarded::with_policy("['/']\nr = { allow = 'publish', except = false }").await;
+    let guarded = Guarded::with_policy("['/']\nr = 'publish'").await;
     let mut eve = user(&guarded, "eve", json!(1)).await;
     for volatile in [true, false] {
         for (except, outcome) in [

@@ -2,7 +2,7 @@
 
 use roomcast_engine::EngineConfig;
 
-use super::authorizer::{Guarded, auth};
+use super::authorizer::{Guarded, auth, token};
 use super::client::{Client, merged, room_token};
 use super::notices::{connect, next_json};
 use super::*;
@@ -72,6 +72,45 @@ async fn rights_from_tokens_do_not_override_a_ban_on_volatile_events() {
             let publish = json!(["publish", { "rooms": room, "volatile": is_volatile }, "e"]);
             assert_eq!(ada.outcome(publish).await, outcome, "{room} {is_volatile}");
         }
+    }
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn a_token_overrides_only_the_limits_that_it_states() {
+    let policy = "['/']\nconnect = true\n\
+        't:*' = { allow = 'publish', when.role = 'agent', events = ['typing'], bytes_max = 50 }";
+    let guarded = Guarded::with_policy(policy).await;
+    let login = auth("ada", json!({ "rooms": { "t:claim": "publish" } }));
+    let mut ada = Client::connect(&guarded, &login).await.unwrap();
+    for grant in [
+        json!({ "room": "t:plain", "allow": "publish" }),
+        json!({ "room": "t:own", "allow": "publish", "events": ["note"], "except": true }),
+        json!({ "room": "free", "allow": "signal", "bytes_max": 50 }),
+    ] {
+        let token = token("ada", 3600, json!({ "room_grant": grant }));
+        let join = json!(["join", grant["room"], { "token": token }]);
+        assert_eq!(ada.outcome(join).await, "ok");
+    }
+    let (plain, volatile) = (json!({}), json!({ "volatile": true }));
+    let hidden = json!({ "except": ["user:mod"] });
+    for (room, name, bytes, options, outcome) in [
+        ("t:claim", "typing", 1, &plain, "ok"),
+        ("t:claim", "note", 1, &plain, "forbidden"),
+        ("t:claim", "typing", 1, &hidden, "forbidden"),
+        ("t:plain", "typing", 1, &plain, "ok"),
+        ("t:plain", "note", 1, &plain, "forbidden"),
+        ("t:plain", "typing", 99, &plain, "too_large"),
+        ("t:own", "note", 1, &hidden, "ok"),
+        ("t:own", "typing", 1, &plain, "forbidden"),
+        ("t:own", "note", 99, &plain, "too_large"),
+        ("free", "any", 1, &volatile, "ok"),
+        ("free", "any", 1, &plain, "forbidden"),
+        ("free", "any", 99, &volatile, "too_large"),
+    ] {
+        let target = merged(json!({ "rooms": room }), options);
+        let publish = json!(["publish", target, name, "x".repeat(bytes)]);
+        assert_eq!(ada.outcome(publish.clone()).await, outcome, "{publish}");
     }
     guarded.end().await;
 }

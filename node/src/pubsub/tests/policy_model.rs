@@ -9,7 +9,7 @@ use super::*;
 pub(super) const NAMESPACES: [&str; 4] = ["/", "/o-a", "/o-a-x", "/o-b"];
 pub(super) const ROOMS: [&str; 5] = ["lobby", "news", "t:red", "t:blue", "t:red:x"];
 pub(super) const EVENTS: [&str; 3] = ["chat", "chatter", "note"];
-const RIGHTS: [&str; 5] = ["join", "publish", "history", "members", "sender"];
+const RIGHTS: [&str; 6] = ["join", "publish", "signal", "history", "members", "sender"];
 /// The first four need no claim, so guests can have them.
 const PATTERNS: [&str; 7] = [
     "lobby",
@@ -56,7 +56,7 @@ struct Rule {
     role: Option<&'static str>,
     events: Option<&'static str>,
     is_small: bool,
-    forbids_except: bool,
+    allows_except: bool,
     forbids_volatile: bool,
 }
 
@@ -79,7 +79,8 @@ impl Rule {
         let pattern = one(random, &PATTERNS[..if is_for_guests { 4 } else { 7 }]);
         let mut rights = rights(random);
         rights.extend((!pattern.ends_with('*') && random.one_in(3)).then_some("joined"));
-        let publishes = rights.contains(&"publish");
+        let signals = rights.contains(&"signal");
+        let publishes = signals || rights.contains(&"publish");
         Self {
             pattern,
             rights,
@@ -87,9 +88,15 @@ impl Rule {
             events: (publishes && random.one_in(3))
                 .then(|| one(random, &["chat", "chat*", "note"])),
             is_small: publishes && random.one_in(3),
-            forbids_except: publishes && random.one_in(2),
-            forbids_volatile: publishes && random.one_in(2),
+            allows_except: publishes && random.one_in(2),
+            forbids_volatile: !signals && random.one_in(2),
         }
+    }
+
+    fn fits(&self, event: Attempt) -> bool {
+        (self.events).is_none_or(|events| matches(events, "", event.name))
+            && !(event.is_large && self.is_small)
+            && !(event.is_volatile && self.forbids_volatile)
     }
 
     fn text(&self) -> String {
@@ -100,7 +107,7 @@ impl Rule {
         );
         keys.extend(self.events.map(|name| format!("events = ['{name}']")));
         keys.extend(self.is_small.then(|| "bytes_max = 50".to_owned()));
-        keys.extend(self.forbids_except.then(|| "except = false".to_owned()));
+        keys.extend(self.allows_except.then(|| "except = true".to_owned()));
         keys.extend(self.forbids_volatile.then(|| "volatile = false".to_owned()));
         format!("{{ {} }}", keys.join(", "))
     }
@@ -114,7 +121,7 @@ impl Policy {
         let mut all = BTreeMap::new();
         for header in ["/*", "/o-{org}", "/o-{org}-x", "/o-b"] {
             if header == "/*" || !random.one_in(3) {
-                all.insert(header, Section::random(random));
+                all.insert(header, Section::random(random, header.contains('{')));
             }
         }
         Self(all)
@@ -163,22 +170,23 @@ pub(super) struct Section {
 }
 
 impl Section {
-    fn random(random: &mut Mutator) -> Self {
+    /// A restricted section cannot have guests.
+    fn random(random: &mut Mutator, is_bound: bool) -> Self {
+        let role = random.one_in(4).then(|| one(random, &ROLES));
         Self {
-            role: random.one_in(4).then(|| one(random, &ROLES)),
+            role,
             users: (0..7).map(|_| Rule::random(random, false)).collect(),
-            guests: (!random.one_in(4))
+            guests: (!is_bound && role.is_none() && !random.one_in(4))
                 .then(|| (0..3).map(|_| Rule::random(random, true)).collect()),
         }
     }
 
     fn text(&self, name: &str) -> String {
         let mut lines = Vec::new();
-        let mut users = format!("['{name}']");
-        users.extend(
-            self.role
-                .map(|role| format!("\nconnect.when.role = '{role}'")),
-        );
+        let users = match self.role {
+            Some(role) => format!("['{name}']\nconnect.when.role = '{role}'"),
+            None => format!("['{name}']\nconnect = true"),
+        };
         for (header, rules) in [
             (users, Some(&self.users)),
             (format!("['{name}'.guests]"), self.guests.as_ref()),
@@ -227,14 +235,18 @@ impl Section {
                     .role
                     .is_none_or(|role| claims.is_some_and(|claims| claims.role == role))
                 && (rule.rights.contains(&right)
-                    || right == "join" && rule.rights.contains(&"joined"))
-                && event.is_none_or(|event| {
-                    rule.events
-                        .is_none_or(|events| matches(events, "", event.name))
-                        && !(event.is_large && rule.is_small)
-                        && !(event.has_except && rule.forbids_except)
-                        && !(event.is_volatile && rule.forbids_volatile)
-                })
+                    || right == "join" && rule.rights.contains(&"joined")
+                    || event.is_some_and(|it| it.is_volatile) && rule.rights.contains(&"signal"))
+                && event.is_none_or(|it| rule.fits(it) && (rule.allows_except || !it.has_except))
+        })
+    }
+
+    /// Whether an event is within the limits of every rule for the room, which a token inherits.
+    pub(super) fn lets_token_publish(&self, claims: &Claims, room: &str, event: Attempt) -> bool {
+        self.users.iter().all(|rule| {
+            !matches(rule.pattern, claims.team, room)
+                || self.intrudes(rule, claims.team)
+                || rule.fits(event)
         })
     }
 }

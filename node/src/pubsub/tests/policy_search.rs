@@ -91,7 +91,10 @@ impl User {
 
     fn may_publish(&self, policy: &Policy, room: &str, attempt: Attempt) -> bool {
         let section = policy.of(self.namespace);
-        self.by_token(room, "publish") && !attempt.has_except
+        let is_granted =
+            self.by_token(room, "publish") || attempt.is_volatile && self.by_token(room, "signal");
+        let fits = |claims| section.lets_token_publish(claims, room, attempt);
+        is_granted && !attempt.has_except && self.claims.as_ref().is_some_and(fits)
             || section.allows(self.claims.as_ref(), room, "publish", Some(attempt))
     }
 

@@ -1,8 +1,9 @@
 //! Tests room tokens, and that a renewal and a resume are checked like a connect.
 
-use super::authorizer::{Guarded, auth, token};
+use super::authorizer::{Guarded, SECRET, auth, now_s, token};
 use super::client::{Client, merged, room_token};
 use super::*;
+use crate::auth::{Revocation, jwt};
 
 const POLICY: &str = r#"["/"]
 durable_subscribers = { when = { role = "worker" } }
@@ -200,4 +201,69 @@ async fn a_strict_node_rejects_a_durable_subscriber_without_an_identity() {
         assert_eq!(&wire.next().await[..2], expected);
     }
     node.end().await;
+}
+
+#[tokio::test]
+async fn a_grant_ends_with_the_key_that_signed_its_token() {
+    const OLD: &str = "the secret that the operator removes later";
+    let guarded = Guarded::with_policy("['/']\nopen = 'join'").await;
+    guarded.set_secrets(&format!("{SECRET}\n{OLD}"));
+    let login = auth("ada", json!({}));
+    let mut ada = Client::connect(&guarded, &login).await.unwrap();
+    for (room, secret) in [("lost", OLD), ("open", OLD), ("kept", SECRET)] {
+        let grant = json!({ "room": room, "allow": "history" });
+        let claims = json!({ "sub": "ada", "exp": now_s() + 3600, "room_grant": grant });
+        let token = jwt::sign(claims.as_object().unwrap(), secret);
+        let join = json!(["join", room, { "token": token }]);
+        assert_eq!(ada.outcome(join).await, "ok");
+    }
+    let must_reconnect = || {
+        let sockets = guarded.authorizer.tracked_sockets();
+        sockets.iter().any(|socket| socket.has_void_grant())
+    };
+    assert!(!must_reconnect());
+    guarded.set_secrets(SECRET);
+    assert!(must_reconnect());
+    ada.events().await;
+    drop(ada.wire);
+    for room in ["lost", "open", "kept"] {
+        guarded.io().to(room).emit("e", room).await.unwrap();
+    }
+    let resume = merged(login, &ada.resume);
+    let mut ada = Client::connect(&guarded, &resume).await.unwrap();
+    assert_eq!(ada.event("left").await[1], json!(["lost"]));
+    for (room, outcome) in [("open", "forbidden"), ("kept", "ok")] {
+        assert_eq!(ada.event("e").await[1], room);
+        assert_eq!(ada.outcome(json!(["history", room])).await, outcome);
+    }
+    assert!(!must_reconnect());
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn a_clock_that_is_ahead_lets_no_token_escape_and_a_correct_one_delays_no_user() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let revoked_s = now_s();
+    let revocation = Revocation::of_identity("ada").issued_through(Some(revoked_s));
+    guarded.io().revoke(revocation).await.unwrap();
+    let connect = async |ahead_s: u64| {
+        let login = auth("ada", json!({ "iat": revoked_s + ahead_s }));
+        Client::connect(&guarded, &login).await.err()
+    };
+    assert_eq!(connect(1).await, None);
+    assert_eq!(connect(30).await.as_deref(), Some("token_revoked"));
+    // This token stands for one that was held back until its `iat`.
+    let login = auth("ada", json!({ "iat": revoked_s + 1, "jti": "held back" }));
+    assert!(Client::connect(&guarded, &login).await.is_err());
+    guarded.end().await;
+}
+
+#[tokio::test]
+async fn a_token_that_will_soon_be_valid_makes_its_client_retry() {
+    let guarded = Guarded::with_policy(POLICY).await;
+    let mut wire = guarded.node.client().await;
+    let early = auth("ada", json!({ "nbf": now_s() + 500 }));
+    wire.send(&format!("40{early}")).await;
+    assert!(wire.message().await.unwrap().is_close());
+    guarded.end().await;
 }

@@ -1,15 +1,19 @@
 //! The rejections of a connect, and their CONNECT_ERROR packets.
 
 use roomcast_platform::denials::{self, DenialKind};
+use roomcast_platform::logging::LogThrottle;
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::socketio::Parser;
 use roomcast_state::Fence;
 use roomcast_types::limits;
 use serde_json::json;
 
+use crate::auth::jwt::PREMATURE;
 use crate::auth::tokens::VerifyError;
 use crate::socketio::Refusal;
 use crate::socketio::handler::{Rejection, Unadmitted};
+
+static PREMATURE_TOKENS: LogThrottle = LogThrottle::new();
 
 /// The connection has reached its limit of namespaces.
 pub(crate) fn connection_full() -> Rejection {
@@ -58,7 +62,8 @@ pub(crate) fn fenced(fence: Fence) -> Rejection {
 /// The client needs a fresh token.
 pub(crate) fn token_revoked() -> Rejection {
     Rejection {
-        message: "the token was revoked: sign in again; a revoked identity needs a later `iat`"
+        message: "the token was revoked, or is older than the cluster's restore: sign in again; \
+                  the new token needs a later `iat`"
             .to_owned(),
         data: Some(json!({ "code": "token_revoked" })),
     }
@@ -75,6 +80,22 @@ pub(crate) fn invalid_subscriber(message: String) -> Rejection {
 impl From<VerifyError> for Unadmitted {
     fn from(error: VerifyError) -> Self {
         match error {
+            // A Socket.IO client would not retry after a rejection, so only operators are told.
+            VerifyError::Rejected {
+                code: PREMATURE,
+                message,
+            } => {
+                let caller = denials::DeniedCaller::default();
+                denials::record(DenialKind::Connect, caller, PREMATURE, &message);
+                PREMATURE_TOKENS.count(PREMATURE, |_, count| {
+                    tracing::warn!(
+                        count,
+                        "clients must retry, because their tokens are not valid yet or name an \
+                         unknown key; see `roomcast explain --refused`"
+                    );
+                });
+                Self::Later
+            }
             VerifyError::Rejected { code, message } => Self::Rejected(Rejection {
                 message,
                 data: Some(json!({ "code": code })),

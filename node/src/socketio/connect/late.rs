@@ -75,6 +75,9 @@ impl Connecting {
         seen: Option<Arc<Session>>,
         new_id: SocketId,
     ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
+        if let Err(error) = self.note_void_grants(params, seen.as_deref()).await {
+            return (Err(error.into()), Vec::new());
+        }
         let mut submissions = 0;
         loop {
             let entered = self.enter(params, previous, seen.clone(), new_id).await;

@@ -14,6 +14,7 @@
 //! - `outcome`: reports how a connect has ended, for the metrics and alerts.
 //! - `payload`: parses the payload of a CONNECT packet.
 //! - `queue`: lets resuming clients go before new ones.
+//! - `void_grants`: finds the room tokens whose signing key has been removed.
 //! - `admission`: the checks that a connect, a resume and a renewal share.
 
 pub(super) mod admission;
@@ -24,6 +25,7 @@ pub(super) mod memory;
 mod outcome;
 pub(super) mod payload;
 pub(super) mod queue;
+mod void_grants;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,6 +152,7 @@ impl ConnectParams {
             allowed: decision.may_stay.map(|rooms| Allowed {
                 rooms: rooms.names,
                 prefixes: rooms.beginnings,
+                void_grants: Vec::new(),
             }),
             ..Self::default()
         }

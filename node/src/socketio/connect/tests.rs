@@ -175,6 +175,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
         allowed: Some(Allowed {
             rooms: Vec::new(),
             prefixes: vec!["k".to_owned()],
+            void_grants: Vec::new(),
         }),
         ..ann(1, "")
     };

@@ -306,6 +306,8 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim()).compact()),
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
+        // The log has accepted this token, and revokes it by its own issue time.
+        lead_s: 0,
         id: moved.id,
         signer: moved.signer,
     };
@@ -427,7 +429,7 @@ mod tests {
         let secrets = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&secrets, crate::auth::jwt::testing::SECRET).unwrap();
         let tokens = crate::auth::tokens::TokenVerifier::from_secrets(secrets.path()).unwrap();
-        Authenticator::new(tokens, Some(Duration::ZERO), |_| false)
+        Authenticator::new(tokens, |_| false)
     }
 
     fn moved_token(expires_s: u64) -> MovedToken {
@@ -456,7 +458,7 @@ mod tests {
         for expires_s in [i64::MAX as u64, u64::MAX] {
             let token = token_from_wire(moved_token(expires_s), authenticator()).unwrap();
             let next_year = Instant::now() + Duration::from_secs(366 * 86_400);
-            assert!(token.deadline().unwrap() > next_year);
+            assert!(token.deadline() > next_year);
         }
     }
 

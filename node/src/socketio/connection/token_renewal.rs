@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::slot::Slot;
+use crate::auth::jwt::PREMATURE;
 use crate::auth::policy::{EXCLUDED, Permissions};
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, session_key};
@@ -33,7 +34,7 @@ use crate::socketio::socket::ack::Ack;
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
 
-/// The interval for checking that a socket still exists, and that neither its token nor the signing
+/// The interval for checking that a socket still exists, and that neither its token nor a signing
 /// key has been withdrawn.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -53,7 +54,8 @@ pub(crate) async fn enforce_expiry(
     let mut warned_of = Weak::new();
     // A fresh token may move the deadline at any time. Its revocation is checked here, because
     // below feature level 6 the log knows only the token that the session connected with.
-    while let Some(end) = token.deadline() {
+    loop {
+        let end = token.deadline();
         let now = Instant::now();
         if end <= now {
             metrics::tokens_expired().increment(1);
@@ -90,6 +92,9 @@ pub(crate) async fn enforce_expiry(
         let Some(socket) = slot.socket() else {
             continue;
         };
+        if socket.has_void_grant() {
+            return socket.close_with_reason("token_expired", CloseReason::TokenExpired);
+        }
         let key = token.revocation_key(socket.identity());
         let is_logged = socket.with_session(|session| session.has_token(&key)) == Some(true)
             && (is_subject_logged || key.subject.is_empty());
@@ -205,7 +210,7 @@ impl Socket {
         for identity in [self.local.identity.clone()].into_iter().chain(subject) {
             let query = IsRevoked {
                 identity,
-                issued_s: key.issued_s,
+                issued_s: key.issued_s.saturating_sub(key.lead_s),
                 id: key.id.clone(),
             };
             if Box::pin(self.io().query(query)).await?.1 {
@@ -226,6 +231,10 @@ impl Socket {
 
 pub(crate) fn refusal(error: VerifyError) -> Refusal {
     match error {
+        VerifyError::Rejected {
+            code: PREMATURE,
+            message,
+        } => Refusal::new(Code::Unavailable, message),
         VerifyError::Rejected { code, message } => Refusal::new(Code::Other(code), message),
         VerifyError::Unavailable => {
             Refusal::new(Code::Unavailable, "the token's provider is unreachable")

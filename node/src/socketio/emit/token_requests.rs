@@ -84,11 +84,8 @@ impl Socket {
         let Some(token) = &self.connection.session_token else {
             return;
         };
-        let left = token
-            .deadline()
-            .map(|end| end.saturating_duration_since(Instant::now()));
-        let left_ms = left.map(|left| left.as_millis());
-        let notice = json!({ "expires_in_ms": left_ms, "reason": "requested" });
+        let left = token.deadline().saturating_duration_since(Instant::now());
+        let notice = json!({ "expires_in_ms": left.as_millis(), "reason": "requested" });
         self.local
             .notify("roomcast:token_expiring", &notice, self.group.epoch());
     }

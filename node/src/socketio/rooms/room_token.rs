@@ -9,7 +9,8 @@ use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
 use roomcast_state::Feature;
 
-use crate::auth::policy::Rights;
+use crate::auth::GrantTerms;
+use crate::auth::policy::{EventLimits, Rights};
 use crate::socketio::connection::token_renewal::refusal;
 use crate::socketio::operation::Operation;
 use crate::socketio::refusal::{Code, Refusal};
@@ -33,12 +34,11 @@ impl Socket {
         let grant = login
             .verify_room_token(token, self.namespace(), &room)
             .await;
-        let grant = grant.map_err(refusal)?;
+        let (grant, rights) = grant.map_err(refusal)?;
         if let Some(key) = &grant.token {
             self.check_not_revoked(key).await?;
         }
         self.local.expect_room_grants();
-        let rights = Rights::parse_known(&grant.permissions);
         let join = Join {
             socket: Some(socket_ref(&self.local)),
             rooms: vec![room],
@@ -54,9 +54,31 @@ impl Socket {
         let rights = self.group.with_state(|state| {
             let session = state.own_session(&self.local.id)?;
             let grant = session.room_grant(room, unix_time().as_secs())?;
-            Some(Rights::parse_known(&grant.permissions))
+            Some(Rights::parse_known(grant.rights()))
         });
         rights.unwrap_or_default()
+    }
+
+    /// Like [`Self::room_token_rights`], with the limits that the token states.
+    pub(crate) fn room_token_grant(&self, room: &str) -> Option<(Rights, EventLimits)> {
+        let grant = self.group.with_state(|state| {
+            let session = state.own_session(&self.local.id)?;
+            session.room_grant(room, unix_time().as_secs()).cloned()
+        })?;
+        let terms = GrantTerms::read(grant.terms())?;
+        Some((Rights::parse_known(grant.rights()), terms.limits))
+    }
+
+    /// Whether the client must reconnect, so that its resume drops a grant whose key was removed.
+    /// Grants have no effect without a policy.
+    pub(crate) fn has_void_grant(&self) -> bool {
+        let token = self.connection.session_token.as_ref();
+        let Some(token) = token.filter(|_| self.local.announces_removals_as_left()) else {
+            return false;
+        };
+        let grants = self.with_session(|session| session.room_grants().to_vec());
+        let (mut grants, now_s) = (grants.iter().flatten(), unix_time().as_secs());
+        grants.any(|grant| now_s < grant.expires_s && token.is_void(grant))
     }
 
     /// Returns the time until the next of the client's room tokens expires.

@@ -16,6 +16,8 @@ pub(crate) struct AllowedRooms<'a> {
     /// Sorted, and no prefix starts with another. Only the last prefix that sorts before a room
     /// name can match it, so each lookup is one binary search.
     prefixes: Vec<&'a str>,
+    /// The rooms whose grants no longer hold.
+    void_grants: BTreeSet<&'a str>,
 }
 
 impl<'a> AllowedRooms<'a> {
@@ -30,7 +32,17 @@ impl<'a> AllowedRooms<'a> {
         Self {
             rooms: allowed.rooms.iter().map(String::as_str).collect(),
             prefixes,
+            void_grants: BTreeSet::new(),
         }
+    }
+
+    pub(crate) fn with_void_grants(mut self, rooms: &'a [String]) -> Self {
+        self.void_grants.extend(rooms.iter().map(String::as_str));
+        self
+    }
+
+    pub(crate) fn is_void(&self, room: &str) -> bool {
+        self.void_grants.contains(room)
     }
 
     pub(crate) fn contains(&self, room: &str) -> bool {
@@ -50,6 +62,7 @@ mod tests {
         let allowed = command::Allowed {
             rooms: texts(&["lobby", "team"]),
             prefixes: texts(&["team:red:", "user:", "team:red:old", "team:", "z"]),
+            void_grants: Vec::new(),
         };
         let allowed = AllowedRooms::new(&allowed);
         for room in [

@@ -70,11 +70,15 @@ impl AccessControl {
         };
         let subject = token_id(&token.subject);
         let has_subject = !subject.is_empty() && identity != Some(&*subject);
+        let lead_s = match log.has(Feature::TokenEnds) {
+            true => token.lead_s,
+            false => 0,
+        };
         let token = Token {
             subject: (has_subject && log.has(Feature::TokenSubjects)).then_some(subject),
             ..Token::new(token)
         };
-        if self.revocations.covers(identity, &token) {
+        if self.revocations.covers(identity, &token, lead_s) {
             return Err(Refusal::TokenRevoked);
         }
         Ok(Some(Box::new(token)))

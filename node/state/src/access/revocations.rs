@@ -9,16 +9,20 @@
 //! issue time comes from the issuer's clock. That clock may be ahead, so every session of the
 //! identity ends, and the revocation extends to the latest issue time among their tokens. Each
 //! group sees only its own sessions. The node therefore repeats the revocation with the latest time
-//! until all groups agree. A token with a later issue time that no session uses stays valid. A
+//! until all groups agree. A node that knows a clock to be ahead also makes tokens count as older. A
 //! token without an issue time counts as issued before the revocation. If an application has given
 //! a session another identity than its token names, a revocation of either one applies.
+//!
+//! A restore loses the revocations that followed its backup, so it revokes all earlier tokens. That
+//! revocation has the reserved token ID [`BEFORE_RESTORE`]. Every snapshot format can thus store
+//! it, and operators can list and lift it like any other.
 //!
 //! The log contains a token's time and ID, never the token itself. A revocation is forgotten after
 //! the tokens that it covers have expired, measured in log time. No revocation is forgotten earlier
 //! unless it is lifted, because that would readmit a revoked client.
 
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use imbl::{OrdMap, OrdSet};
 
@@ -31,6 +35,13 @@ use crate::work::Allowance;
 /// The most revocations that a group stores. Further ones are rejected, because evicting one would
 /// make a revoked token valid again. Part of the format.
 const REVOCATIONS_MAX: usize = 100_000;
+
+/// The ID that stands for all tokens up to the revocation's issue time. Part of the format.
+const BEFORE_RESTORE: &str = "roomcast:before-restore";
+/// The issue time of that revocation until the restored cluster has started.
+const UNDATED: u64 = u64::MAX;
+
+static ALL_TOKENS: LazyLock<Revoked> = LazyLock::new(|| Revoked::Token(BEFORE_RESTORE.into()));
 
 /// The tokens that a revocation applies to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,7 +83,10 @@ impl RevocationTable {
     ) -> Result<(), Refusal> {
         let RevocationExtent { issued_s, until_us } = revocation;
         let before = self.of.get(&revoked).copied();
-        if before.is_none() && (self.of.len() >= REVOCATIONS_MAX || !has_memory) {
+        let is_full = self.of.len() - usize::from(self.of.contains_key(&*ALL_TOKENS))
+            >= REVOCATIONS_MAX
+            || !has_memory;
+        if before.is_none() && is_full && revoked != *ALL_TOKENS {
             return Err(Refusal::RevocationsFull);
         }
         if let Some(before) = before {
@@ -116,14 +130,36 @@ impl RevocationTable {
         }
     }
 
-    pub(crate) fn covers(&self, identity: Option<&str>, token: &Token) -> bool {
+    /// Revokes all tokens, until [`Self::date_restore`] limits that to the earlier ones.
+    pub(crate) fn note_restore(&mut self, until_us: u64) {
+        let issued_s = UNDATED;
+        let added = self.add(
+            ALL_TOKENS.clone(),
+            RevocationExtent { issued_s, until_us },
+            true,
+        );
+        debug_assert!(added.is_ok(), "no limit applies to this revocation");
+    }
+
+    /// Accepts the tokens from this Unix second on.
+    pub(crate) fn date_restore(&mut self, started_s: u64) {
+        if let Some(revocation) = self.of.get_mut(&*ALL_TOKENS)
+            && revocation.issued_s == UNDATED
+        {
+            revocation.issued_s = started_s.saturating_sub(1);
+        }
+    }
+
+    /// `lead_s` says how far the clock of the token's issuer may have been ahead.
+    pub(crate) fn covers(&self, identity: Option<&str>, token: &Token, lead_s: u64) -> bool {
         if self.of.is_empty() {
             return false;
         }
         let users = identity.into_iter().chain(token.subject.as_deref());
-        let mut of_users = users.filter_map(|user| self.of.get(&Revoked::Identity(user.into())));
+        let of_users = users.filter_map(|user| self.of.get(&Revoked::Identity(user.into())));
         let one = Revoked::Token(Arc::clone(&token.id));
-        of_users.any(|revocation| token.issued_s <= revocation.issued_s)
+        let mut by_time = of_users.chain(self.of.get(&*ALL_TOKENS));
+        by_time.any(|revocation| token.issued_s.saturating_sub(lead_s) <= revocation.issued_s)
             || !token.id.is_empty() && self.of.contains_key(&one)
     }
 

@@ -272,7 +272,10 @@ impl GroupState {
                 self.run_body(ctx, body.as_ref(), batch, &mut effects);
                 self.continue_backlog(ctx, &mut effects);
             }
-            (None, Some(Body::Founding(bootstrap))) => self.bootstrap(bootstrap, &mut effects),
+            (None, Some(Body::Founding(bootstrap))) => {
+                self.bootstrap(bootstrap, &mut effects);
+                (self.access.revocations_mut()).date_restore(command.wall_ms / 1000);
+            }
             (None, _) => {}
         }
         self.count_sessions();

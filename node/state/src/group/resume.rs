@@ -81,6 +81,9 @@ impl GroupState {
         let loss = loss.filter(|_| !resume.moved && self.log.has(Feature::JoinReplays));
         let has_replays = session.replays.is_some();
         let left = restricted.map(|restricted| self.restrict(ctx.position, restricted, effects));
+        for room in self.void_grants(resume) {
+            self.remove_grant(&socket, room);
+        }
         if !resume.moved {
             self.begin_connection(ctx.position, &socket, (start, point), loss, resume);
             let cause = match resume.has_policy {
@@ -440,7 +443,8 @@ impl GroupState {
         let allowed = resume.allowed.as_ref();
         let allowed = allowed.filter(|_| self.log.has(Feature::Permissions))?;
         let namespace = self.namespaces.get(&session.namespace)?;
-        session.restricted(&AllowedRooms::new(allowed), &namespace.events, resume.now_s)
+        let allowed = AllowedRooms::new(allowed).with_void_grants(self.void_grants(resume));
+        session.restricted(&allowed, &namespace.events, resume.now_s)
     }
 
     /// Replaces a session with its restricted copy, with all the side effects of a leave. Returns

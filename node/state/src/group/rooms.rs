@@ -65,9 +65,8 @@ impl GroupState {
     /// The memory that a session gains with these grants. Below level 10, it needs no admission.
     fn grant_bytes(&self, session: &Session, grants: &[RoomGrant]) -> u64 {
         let is_new = |grant: &&RoomGrant| session.find_grant(&grant.room).is_err();
-        let bytes = |it: &RoomGrant| footprint::detail(&it.room) + footprint::detail(&it.token.id);
         match self.log.has(Feature::MemoryBudgets) {
-            true => grants.iter().filter(is_new).map(bytes).sum(),
+            true => grants.iter().filter(is_new).map(RoomGrant::footprint).sum(),
             false => 0,
         }
     }

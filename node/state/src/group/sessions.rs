@@ -19,7 +19,7 @@ use crate::sessions::{Closure, Presence, Session};
 const REASON_BYTES_MAX: usize = 256;
 
 /// The longest time for which a revocation is stored, in milliseconds. Part of the format.
-const REVOCATION_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
+pub(super) const REVOCATION_MS_MAX: u64 = 366 * 24 * 60 * 60 * 1000;
 
 /// Why a session ends.
 #[derive(Debug, Clone, Copy)]

@@ -4,7 +4,8 @@
 //! token's time and ID. The grant ends with the membership, so `rooms_per_socket_max` bounds their
 //! number. A resume keeps a room that has an unexpired grant. The resume carries its node's clock
 //! to decide the expiry, because log time stands still while the cluster is down. While the client
-//! is connected, a timer on its node makes it leave.
+//! is connected, a timer on its node makes it leave. Only nodes know the signing keys, so a resume
+//! also names the grants whose key was removed.
 
 use std::sync::Arc;
 
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
+use super::sessions::REVOCATION_MS_MAX;
 use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::access::{RoomGrant, Token};
@@ -96,6 +98,31 @@ impl GroupState {
         if let Some(grant) = self.sessions.remove_grant(socket, room) {
             self.touch(socket, || Touch::Room(grant.room));
         }
+    }
+
+    /// Returns the rooms whose grants a resume drops, because their signing keys were removed.
+    pub(super) fn void_grants<'a>(&self, resume: &'a command::Resume) -> &'a [String] {
+        match &resume.allowed {
+            Some(allowed) if self.log.has(Feature::TokenEnds) => &allowed.void_grants,
+            _ => &[],
+        }
+    }
+
+    /// Revokes every token that is issued before the restored log starts, and every grant. Sessions
+    /// remain, and resume with new tokens.
+    ///
+    /// All members must restore equal states, so the time comes from the `Founding` command.
+    pub fn revoke_before_restore(&mut self) {
+        let until_us = self.log.time_us().saturating_add(REVOCATION_MS_MAX * 1000);
+        self.access.revocations_mut().note_restore(until_us);
+        let of_session = |session: &Arc<Session>| {
+            let grants = session.room_grants().iter();
+            Vec::from_iter(grants.map(|grant| (session.id, Arc::clone(&grant.room))))
+        };
+        for (socket, room) in Vec::from_iter(self.sessions.iter().flat_map(of_session)) {
+            self.remove_grant(&socket, &room);
+        }
+        self.count_sessions();
     }
 
     /// Removes the grants of a revoked room token, and closes the transports of their sessions.

@@ -491,8 +491,9 @@ impl Session {
         events: &RetainedEvents,
         now_s: u64,
     ) -> Option<Self> {
+        let is_granted = |room: &str| self.room_grant(room, now_s).is_some();
         let is_allowed =
-            |room: &str| allowed.contains(room) || self.room_grant(room, now_s).is_some();
+            |room: &str| allowed.contains(room) || is_granted(room) && !allowed.is_void(room);
         let own_room = self.id.to_string();
         let mut session = self.clone();
         session.open.retain(|interval| {
@@ -529,7 +530,7 @@ impl Session {
                     .iter()
                     .map(|it| footprint::SET + detail(&it.name)),
             )
-            .chain((self.grants.iter()).map(|it| detail(&it.room) + detail(&it.token.id)));
+            .chain(self.grants.iter().map(RoomGrant::footprint));
         let texts = self.data.len()
             + self.status.as_deref().map_or(0, <[u8]>::len)
             + self.identity.as_deref().map_or(0, str::len);

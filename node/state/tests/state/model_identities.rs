@@ -19,7 +19,7 @@ impl Model {
             let covers = match revoke.whose.as_ref().expect("whose") {
                 Whose::Identity(of) => {
                     (Some(of) == identity.as_ref() || *of == token.subject)
-                        && token.issued_s <= revoke.issued_s
+                        && token.issued_s <= revoke.issued_s + token.lead_s
                 }
                 Whose::TokenId(id) => *id == token.id,
             };

@@ -594,11 +594,12 @@ impl Model {
         let Some(allowed) = &resume.allowed else {
             return session;
         };
+        let mut grants = std::mem::take(&mut session.grants);
+        grants.retain(|room, _| !allowed.void_grants.contains(room));
         let is_allowed = |room: &String| {
             let begins = |prefix: &String| room.starts_with(prefix);
             *room == id.to_string()
-                || self.sessions[&id]
-                    .grants
+                || grants
                     .get(room)
                     .is_some_and(|grant| resume.now_s < grant.expires_s)
                 || allowed.rooms.contains(room)
@@ -613,6 +614,7 @@ impl Model {
             let by_server = session.by_server.contains(&(room.clone(), *from));
             is_past || by_server || is_allowed(room)
         });
+        session.grants = grants;
         session
     }
 

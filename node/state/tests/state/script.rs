@@ -383,6 +383,7 @@ fn allowed(text: &str) -> command::Allowed {
     command::Allowed {
         rooms: rooms.into_iter().map(room).collect(),
         prefixes: prefixes.map(str::to_owned).collect(),
+        void_grants: Vec::new(),
     }
 }
 

@@ -401,6 +401,7 @@ impl World {
                     .iter()
                     .map(|&n| ROOMS[n % 4].to_owned())
                     .collect(),
+                void_grants: vec![ROOMS[act.except[0] % 4].to_owned()],
             }),
             replayed: None,
             has_meta: !act.number.is_multiple_of(3),
@@ -451,6 +452,7 @@ fn token(number: u64) -> Option<command::Token> {
     let subject = if number % 3 == 2 { "alice" } else { "" }.to_owned();
     Some(command::Token {
         issued_s,
+        lead_s: if issued_s == 6 { 2 } else { 0 },
         id,
         subject,
     })

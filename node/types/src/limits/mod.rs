@@ -331,8 +331,8 @@ pub const SOCKET_EVENTS_QUEUED_MAX: usize = 256;
 pub const SOCKET_EVENT_BYTES_QUEUED_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of an identity that a client claims in development mode.
 pub const IDENTITY_BYTES_MAX: usize = 256;
-/// The default time for which a token revocation is stored. It exceeds the usual lifetime of a
-/// token.
+/// The default of `jwt_lifetime_max`, and thus the time for which a token revocation is stored. It
+/// exceeds the usual lifetime of a token.
 pub const REVOCATION_KEPT: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// The most revocations on one page of the API. A request for more is rejected.
 pub const REVOCATIONS_PAGE_MAX: usize = 1_000;

@@ -10,7 +10,7 @@ use crate::auth::{Authenticator, SessionToken};
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn lasting_claims() -> Value {
-    json!({ "sub": "ada", "iss": ISSUER, "exp": u32::MAX })
+    json!({ "sub": "ada", "iss": ISSUER, "exp": unix_time().as_secs() + 7 * 86_400 })
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,11 +42,8 @@ async fn a_token_expires_after_its_key_is_removed_from_a_file() {
         })
         .unwrap();
         let verified = tokens.verify(&old_token).await.unwrap();
-        let [usual, eager, never] =
-            [Some(15 * MINUTE), Some(Duration::ZERO), None].map(|recheck| {
-                let authenticator = Authenticator::new(Arc::clone(&tokens), recheck, |_| false);
-                SessionToken::new(authenticator, Arc::clone(&verified), Duration::ZERO)
-            });
+        let authenticator = Authenticator::new(Arc::clone(&tokens), |_| false);
+        let usual = SessionToken::new(authenticator, verified, Duration::ZERO);
         let reload = |text: &str| {
             std::fs::write(&keys, text).unwrap();
             tokens
@@ -55,19 +52,18 @@ async fn a_token_expires_after_its_key_is_removed_from_a_file() {
                 .chain(&tokens.public)
                 .all(Watched::reload_now)
         };
-        let left = |session: &SessionToken| session.deadline().map(|end| end - Instant::now());
-        let is_unaffected = || left(&usual) > Some(1000 * MINUTE);
+        let left = |session: &SessionToken| session.deadline() - Instant::now();
+        let is_unaffected = || left(&usual) > 1000 * MINUTE;
         assert!(!reload("invalid") && is_unaffected());
 
         // The second round restores the key first.
         for _ in 0..2 {
             assert!(reload(&format!("{new}\n{old}")) && is_unaffected());
             assert!(reload(&new));
-            assert_eq!(left(&usual), Some(15 * MINUTE));
-            tokio::time::advance(MINUTE).await;
-            assert_eq!(left(&usual), Some(14 * MINUTE));
+            assert_eq!(left(&usual), MINUTE / 2);
+            tokio::time::advance(MINUTE / 4).await;
+            assert_eq!(left(&usual), MINUTE / 4);
         }
-        assert_eq!((left(&eager), left(&never)), (Some(MINUTE / 2), None));
         usual.replace(usual.verify_fresh(&new_token).await.unwrap());
         assert!(is_unaffected());
     }

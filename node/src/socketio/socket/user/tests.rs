@@ -90,12 +90,13 @@ async fn one_identity_takes_only_its_share_of_the_admission_calls() {
     let (secret, file) = ("s".repeat(32), tempfile::NamedTempFile::new().unwrap());
     std::fs::write(file.path(), &secret).unwrap();
     let tokens = TokenVerifier::from_secrets(file.path()).unwrap();
-    let authenticator = Authenticator::new(tokens, None, |_: &str| false);
+    let authenticator = Authenticator::new(tokens, |_: &str| false);
     let handler = SlowForEve(Arc::new((AtomicUsize::new(0), Semaphore::new(0))));
     let namespaces = Namespaces::closed().open("/", handler.clone());
     let node = Node::start(namespaces.with_authenticator(Some(authenticator))).await;
     let connect = async |name: &str| {
-        let claims = json!({ "sub": name, "exp": u32::MAX });
+        let expires_s = roomcast_platform::clock::unix_time().as_secs() + 3600;
+        let claims = json!({ "sub": name, "exp": expires_s });
         let auth = json!({ "token": jwt::sign(claims.as_object().unwrap(), &secret) });
         let mut wire = node.client().await;
         wire.send(&format!("40{auth}")).await;
