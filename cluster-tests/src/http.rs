@@ -128,22 +128,6 @@ pub async fn post_as(
     send(to, request, REQUEST_TIMEOUT).await
 }
 
-/// Like [`post`], and opts in to the fields that the response has gained since its release.
-///
-/// # Errors
-/// As [`post`].
-pub async fn post_for_all_fields(
-    to: impl Into<Endpoint>,
-    path: &str,
-    body: &str,
-) -> Result<Answer, HttpError> {
-    let request = Request::post(path)
-        .header("content-type", "application/json")
-        .header("roomcast-fields", "all")
-        .body(Full::new(Bytes::copy_from_slice(body.as_bytes())))?;
-    send(to, request, REQUEST_TIMEOUT).await
-}
-
 async fn send(
     to: impl Into<Endpoint>,
     request: Request<Full<Bytes>>,

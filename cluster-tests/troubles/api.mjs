@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 /** The token of these calls, for a cluster that has a token file. */
 export const OPERATOR_TOKEN = "operator-0123456789abcdef0123456789abcdef";
-export const HEADERS = { "authorization": `Bearer ${OPERATOR_TOKEN}`, "content-type": "application/json", "roomcast-fields": "all" };
+export const HEADERS = { "authorization": `Bearer ${OPERATOR_TOKEN}`, "content-type": "application/json" };
 
 export async function until(what, holds, ms = 60_000) {
   for (const deadline = Date.now() + ms; !await holds(); await sleep(25)) {

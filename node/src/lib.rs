@@ -69,5 +69,5 @@ pub use socketio::{
     Ack, ActiveRevocation, Admission, Answer, Answers, Binary, Broadcast, Call, Code, Connect,
     ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions, Followed, Io,
     Joined, Namespace, Namespaces, Operation, OperationError, Recovery, Refusal, Rejection,
-    RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Target, What, from_fn,
+    RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Audience, Target, What, from_fn,
 };

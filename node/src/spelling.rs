@@ -31,8 +31,7 @@ fn parse_name<E: Error>(json: &str) -> Result<String, E> {
     number.map_err(|_| E::custom("a name must be a string or a number"))
 }
 
-/// A list of names, or one name. It is never `null` or `""`, because an empty list of target rooms
-/// can select every socket.
+/// A list of names, or one name. It is never `null` or `""`.
 #[derive(Debug, Default)]
 pub(crate) struct Names(pub(crate) Vec<String>);
 
@@ -119,6 +118,15 @@ pub(crate) fn parse_switch(text: &str) -> Option<bool> {
         "false" | "False" | "0" => Some(false),
         _ => None,
     }
+}
+
+/// The error for a namespace that a caller has probably computed by accident.
+pub(crate) const EMPTY_NAMESPACE: &str =
+    "namespace is null or empty; expected: a name such as \"/\"";
+
+/// Reads a namespace. Only an absent one means `/`.
+pub(crate) fn given_namespace<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    optional::<_, Option<String>>(from)?.ok_or_else(|| Error::custom(EMPTY_NAMESPACE))
 }
 
 /// Adds the leading slash to a namespace that lacks it, as `io.of` of the Node.js server does.

@@ -171,7 +171,7 @@ fn at_the_gate() -> Vec<Row> {
 fn in_the_body() -> Vec<Row> {
     let publish = |body: &str| post("POST /v1/publish", body);
     let publishes = json!({ "publishes": vec![json!({ "event": "e" }); 1_001] }).to_string();
-    let long = json!({ "event": "e", "args": ["x".repeat(EVENT_BYTES_MAX)] }).to_string();
+    let long = json!({ "all": true, "event": "e", "args": ["x".repeat(EVENT_BYTES_MAX)] }).to_string();
     let bad = |request, words| row(request, 400, "invalid", words);
     vec![
         bad(publish(""), "EOF"),
@@ -191,20 +191,20 @@ fn in_the_body() -> Vec<Row> {
         bad(publish(r#"{"event":true}"#), "a string or a number"),
         bad(
             publish(r#"{"event":"e","rooms":null}"#),
-            "rooms: a name must be",
+            "names no room",
         ),
-        bad(
-            publish(r#"{"event":"e","rooms":""}"#),
-            "rooms: the name is empty",
-        ),
-        bad(publish(r#"{"event":"e","args":{"a":1}}"#), "args"),
+        bad(publish(r#"{"event":"e","rooms":[]}"#), "names no room"),
+        bad(publish(r#"{"event":"e"}"#), "names no room"),
+        bad(publish(r#"{"event":"e","rooms":"r","all":true}"#), "both"),
+        bad(publish(r#"{"event":"e","namespace":null}"#), "null or empty"),
+        bad(publish(r#"{"all":true,"event":"e","args":{"a":1}}"#), "args"),
         bad(
             publish(r#"{"event":"e","class":"loud"}"#),
             "unknown variant `loud`",
         ),
         bad(publish(r#"{"event":"e","key":[]}"#), "key"),
         bad(publish(r#"{"event":"e","attachments":["%%"]}"#), "base64"),
-        bad(publish(r#"{"event":"connect"}"#), "reserved"),
+        bad(publish(r#"{"all":true,"event":"connect"}"#), "reserved"),
         bad(publish(r#"{"event":"e","namespace":"/a,b"}"#), "namespace"),
         bad(post("POST /v1/publish-batch", publishes), "publishes"),
         bad(
@@ -215,7 +215,7 @@ fn in_the_body() -> Vec<Row> {
             post("POST /v1/set-data", r#"{"socket":"x","data":1}"#),
             "socket",
         ),
-        bad(post("POST /v1/sockets-join", r#"{"join":[""]}"#), "room"),
+        bad(post("POST /v1/sockets-join", r#"{"all":true,"join":[""]}"#), "room"),
         bad(
             post("POST /v1/emit-with-ack", r#"{"event":"e","timeout_ms":-1}"#),
             "invalid value",
@@ -269,13 +269,13 @@ fn in_the_query() -> Vec<Row> {
         bad("GET /v1/members", "room"),
         bad("GET /v1/members?room=r&away=yes", "true or false"),
         bad("GET /v1/sockets?room=", "is empty"),
-        bad("GET /v1/sockets?after=nobody", "socket ID"),
+        bad("GET /v1/sockets?all=true&after=nobody", "socket ID"),
         bad(
             "GET /v1/history?room=r&after=0.1.1&last=2",
             "cannot be used together",
         ),
         bad("GET /v1/history?room=r&after=then", "offset"),
-        bad("GET /v1/follow?after=then", "offset"),
+        bad("GET /v1/follow?all=true&after=then", "offset"),
     ]
 }
 

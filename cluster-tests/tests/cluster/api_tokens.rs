@@ -67,7 +67,7 @@ async fn ask(api: SocketAddr, line: &str, token: &str, body: &str) -> (u16, Stri
 }
 
 async fn publish(api: SocketAddr, token: &str) -> u16 {
-    ask(api, "POST /v1/publish", token, r#"{"event":"e"}"#)
+    ask(api, "POST /v1/publish", token, r#"{"all":true,"event":"e"}"#)
         .await
         .0
 }
@@ -85,6 +85,7 @@ async fn serve(
         name: "app".to_owned(),
         namespaces: vec![Registration {
             namespace: "/app".to_owned(),
+open: true,
             ..Registration::default()
         }],
         window: 0,
@@ -163,7 +164,7 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
         "the token viewer lacks the scope backend"
     );
     let (_said, mut heard) = serve(api, "chat").await.unwrap();
-    let (status, mut follow) = begin(api, "GET /v1/follow", "viewer", "").await;
+    let (status, mut follow) = begin(api, "GET /v1/follow?all=true", "viewer", "").await;
     assert_eq!(status, 200);
     let mut admin_ui = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
     let login = json!({ "password": "old-operator-0123456789abcdef" });

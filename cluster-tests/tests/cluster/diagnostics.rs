@@ -72,7 +72,7 @@ async fn connect(address: SocketAddr, identity: &str) -> (Client, Socket, Inbox)
 
 /// Publishes an event to the whole namespace, and returns its offset.
 async fn publish(api: SocketAddr) -> String {
-    let event = json!({ "event": "line", "args": [] }).to_string();
+    let event = json!({ "all": true, "event": "line", "args": [] }).to_string();
     let response = http::post(api, "/v1/publish", &event).await.unwrap();
     assert_eq!(response.status, 200, "{}", response.body);
     let published: Value = serde_json::from_str(&response.body).unwrap();

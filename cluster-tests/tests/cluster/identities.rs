@@ -38,7 +38,7 @@ async fn gave_up(client: &Client) -> State {
 async fn listed(cluster: &Cluster, words: &str, count: usize) {
     let deadline = Instant::now() + SOON;
     loop {
-        let list = http::get(cluster.addrs[0].api, "/v1/sockets")
+        let list = http::get(cluster.addrs[0].api, "/v1/sockets?all=true")
             .await
             .unwrap();
         if list.body.matches(words).count() == count {

@@ -30,31 +30,22 @@ fn new_rooms(prefix: &str, number: usize) -> Vec<String> {
         .collect()
 }
 
-/// A full namespace is `overloaded` as before. Only a caller that opts in gets the reason.
+/// A full namespace is `overloaded`, with a reason.
 async fn check_http_errors(api: SocketAddr) {
-    for (path, pointer, reason) in [
-        ("/v1/publish", "/error", None),
-        ("/v1/publish", "/error", Some("memory_full")),
-        ("/v1/publish-batch", "/outcomes/0/error", None),
-        (
-            "/v1/publish-batch",
-            "/outcomes/0/error",
-            Some("memory_full"),
-        ),
+    for (path, pointer) in [
+        ("/v1/publish", "/error"),
+        ("/v1/publish-batch", "/outcomes/0/error"),
     ] {
         let mut errors = 0;
         // A new measurement of the groups can make room for a few more events.
         for number in 0..10 {
-            let rooms = new_rooms(&format!("{pointer}{reason:?}"), number);
+            let rooms = new_rooms(pointer, number);
             let one = json!({ "namespace": "/flood", "rooms": rooms, "event": "e" });
             let body = match path {
                 "/v1/publish" => one.to_string(),
                 _ => json!({ "publishes": [one] }).to_string(),
             };
-            let response = match reason {
-                Some(_) => http::post_for_all_fields(api, path, &body).await.unwrap(),
-                None => http::post(api, path, &body).await.unwrap(),
-            };
+            let response = http::post(api, path, &body).await.unwrap();
             let body: Value = serde_json::from_str(&response.body).unwrap();
             let Some(error) = body.pointer(pointer) else {
                 continue;
@@ -62,7 +53,7 @@ async fn check_http_errors(api: SocketAddr) {
             errors += 1;
             assert_eq!(error["code"], "overloaded");
             assert_eq!(error["retry_after_ms"], 5000);
-            assert_eq!(error.get("reason"), reason.map(Value::from).as_ref());
+            assert_eq!(error["reason"], "memory_full");
             let retry_after = (response.status == 503).then_some("5");
             assert_eq!(response.retry_after.as_deref(), retry_after);
         }

@@ -249,7 +249,7 @@ async fn sockets_rooms_and_namespaces_are_found_by_a_part_of_their_names() {
         all["count"] == 2
     })
     .await;
-    let found = get(apis[1], "/v1/sockets?namespace=/chat&search=AD").await;
+    let found = get(apis[1], "/v1/sockets?namespace=/chat&all=true&search=AD").await;
     let found = found["sockets"].as_array().unwrap();
     assert!(found.iter().any(|of| of["identity"] == "ada"), "{found:?}");
     assert!(
@@ -305,7 +305,7 @@ async fn the_admin_ui_sees_the_sockets_of_all_nodes_and_moves_them() {
     let ada = Person::come(&cluster, 2, "/", "ada").await;
     // The first list contains only what the operator's node has applied by then.
     let has_ada = |all: &Value| all["sockets"][0]["identity"] == "ada";
-    wait_json(cluster.addrs[0].api, "/v1/sockets", has_ada).await;
+    wait_json(cluster.addrs[0].api, "/v1/sockets?all=true", has_ada).await;
     let mut admin = Person::come(&cluster, 0, "/admin", "operator").await;
     let all = admin.event("all_sockets").await;
     let mut sockets = all[0].as_array().unwrap().iter();

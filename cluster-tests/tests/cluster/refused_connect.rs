@@ -66,8 +66,10 @@ async fn serve(stream: TcpStream) -> Option<()> {
 /// The webhook's response. It accepts everything except a client that asks to be rejected.
 fn decide(message: &Value) -> (&'static str, String) {
     let (auth, refuse) = (&message["auth"], &message["auth"][REFUSE]);
-    if message["type"] != "connect" || refuse.is_null() {
+    if message["type"] != "connect" {
         return ("200 OK", String::new());
+    } else if refuse.is_null() {
+        return ("200 OK", json!({ "accept": true }).to_string());
     }
     let status = match auth[BY_STATUS].as_bool() {
         Some(true) => "403 Forbidden",

@@ -188,7 +188,7 @@ async fn an_offset_of_another_log_or_an_earlier_session_replays_from_the_start()
 async fn wait_ended(cluster: &Cluster, old: &Known) {
     let api = cluster.addrs[0].api;
     eventually(SOON, Duration::from_millis(20), || async {
-        let list = http::get(api, "/v1/sockets").await.unwrap();
+        let list = http::get(api, "/v1/sockets?all=true").await.unwrap();
         let has_ended = list.status == 200 && !list.body.contains(&old.sid);
         ensure(has_ended, "the session does not end")
     })

@@ -44,7 +44,7 @@ const TABLE: &[(&[&str], &[&str])] = &[
             r#"emit ["publish",{"rooms":["x"],"except":$},"e"] => "ok":true"#,
             r#"post publish {"rooms":$,"event":"42","key":"42"} => "duplicate":true"#,
             r#"post sockets-join {"rooms":$,"join":$} => "ok":true"#,
-            r#"post sockets-leave {"except":$,"leave":$} => "ok":true"#,
+            r#"post sockets-leave {"all":true,"except":$,"leave":$} => "ok":true"#,
         ],
     ),
     (
@@ -101,8 +101,9 @@ const TABLE: &[(&[&str], &[&str])] = &[
             r#"emit ["publish",{"rooms":["x"],"except":$,"volatile":$},"e"] => "ok":true"#,
             r#"emit ["publish",{"rooms":["x"],"key":$},"one"] => "ok":true"#,
             r#"emit ["publish",{"rooms":["x"],"key":$},"other"] => "ok":true"#,
-            r#"post publish {"event":"e","namespace":$,"except":$,"key":$} => "duplicate":false"#,
-            r#"post publish {"event":"e","class":$,"attachments":$} => "ok":true"#,
+            r#"post publish {"event":"e","all":true,"except":$,"key":$} => "duplicate":false"#,
+            r#"post publish {"event":"e","rooms":"x","class":$,"attachments":$} => "ok":true"#,
+            r#"post publish {"event":"e","rooms":"x","all":$} => "ok":true"#,
             r#"post server-side-emit {"event":"e","with_ack":$,"timeout_ms":$} => "ok":true"#,
             r#"post revoke {"identity":"eve","token":$,"for":$} => "ok":true"#,
         ],
@@ -111,14 +112,22 @@ const TABLE: &[(&[&str], &[&str])] = &[
         &[""],
         &[
             r#"get history?room=42&after=$&before=$&last=$&limit=$ => "args":[1]"#,
-            r#"get members?room=42&after=$&away=$&namespace=$ => "ada""#,
+            r#"get members?room=42&after=$&away=$ => "ada""#,
+            r#"get members?room=42&namespace=$ => "invalid""#,
+            r#"get sockets?all=$ => "invalid""#,
+            r#"get follow?all=$ => "invalid""#,
         ],
+    ),
+    (
+        &["null", r#""""#],
+        &[r#"post publish {"event":"e","rooms":"x","namespace":$} => "invalid""#],
     ),
     // A target that has lost its value must not select every socket.
     (
         &[
             "null",
             r#""""#,
+            "[]",
             "[null]",
             r#"[""]"#,
             "{}",
@@ -129,6 +138,7 @@ const TABLE: &[(&[&str], &[&str])] = &[
             r#"emit ["publish",{"rooms":$},"e"] => "invalid""#,
             r#"post publish {"rooms":$,"event":"e"} => "invalid""#,
             r#"post sockets-join {"rooms":$,"join":["x"]} => "invalid""#,
+            r#"post disconnect-sockets {"rooms":$} => "invalid""#,
         ],
     ),
     (

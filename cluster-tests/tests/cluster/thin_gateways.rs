@@ -83,7 +83,7 @@ async fn a_gateway_without_sessions_reads_what_a_member_reads() {
     wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
 
     for path in [
-        "/v1/sockets?namespace=/",
+        "/v1/sockets?all=true",
         "/v1/members?room=r",
         "/v1/rooms?namespace=/",
         "/v1/rooms?events=true",

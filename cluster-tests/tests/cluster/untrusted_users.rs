@@ -109,7 +109,6 @@ async fn prepare(cluster: &Cluster) -> Away {
     let delete = api::DeleteEventRequest {
         namespace: "/".to_owned(),
         offset: expected.remove(1)[1]["offset"].as_str().unwrap().to_owned(),
-        notify: false,
     };
     let revoke = api::RevokeRequest {
         issued_through: None,
@@ -129,9 +128,10 @@ impl Away {
     async fn check(mut self, cluster: &Cluster, node: usize) {
         let mut bob = connect(cluster, node, "bob", self.auth).await;
         assert_eq!(bob.connected.data["resume"]["ok"], true);
-        bob.wait_events(self.expected.len() + 1, SOON)
+        bob.wait_events(self.expected.len() + 2, SOON)
             .await
             .unwrap();
+        bob.events.retain(|event| event[0] != "roomcast:deleted");
         let (left, events): (Vec<_>, Vec<_>) =
             bob.events.iter().partition(|event| event[0] == "left");
         assert_eq!(left[0][1], json!([REVOKED_ROOM]));

@@ -305,7 +305,7 @@ impl Node {
             )),
             config_report: ConfigReport::start(config, &clients.permissions(), &diagnostics),
             diagnostics,
-            operations: Arc::new(Operations::new(config.is_strict)),
+            operations: Arc::new(Operations::default()),
             metrics,
             backends,
             tls,

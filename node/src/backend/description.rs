@@ -63,6 +63,12 @@ impl Registered {
                 ));
             }
         }
+        if registration.open == (registration.admits || registration.guarded) {
+            return Err(format!(
+                "namespace {name:?} must state who admits its clients; expected: either `admits` \
+                 (this backend), `guarded` (another backend), or `open` (every client is admitted)"
+            ));
+        }
         Ok(Self {
             events: events.into_iter().collect(),
             admits: registration.admits,
@@ -124,10 +130,12 @@ impl Description {
             return Err("the backend's name or instance is too long".to_owned());
         }
         let count = hello.namespaces.len();
-        if !(1..=limits::BACKEND_REGISTRATIONS_MAX).contains(&count) {
+        // A process with channels needs a stream for its operations, even if it serves no client.
+        let min = usize::from(hello.instance.is_empty());
+        if !(min..=limits::BACKEND_REGISTRATIONS_MAX).contains(&count) {
             let max = limits::BACKEND_REGISTRATIONS_MAX;
             return Err(format!(
-                "the Hello has {count} namespaces; expected: 1 to {max}"
+                "the Hello has {count} namespaces; expected: {min} to {max}"
             ));
         }
         let more = hello.namespaces.iter().map(|it| it.more_namespaces.len());
@@ -193,6 +201,7 @@ mod tests {
                 .iter()
                 .map(|name| Registration {
                     namespace: (*name).to_owned(),
+                    open: true,
                     ..Registration::default()
                 })
                 .collect(),
@@ -210,5 +219,22 @@ mod tests {
             let error = Description::read(hello(names)).unwrap_err();
             assert!(error.contains(words), "{error}");
         }
+    }
+
+    #[test]
+    fn a_registration_must_state_who_admits() {
+        let read = |admits, guarded, open| {
+            Registered::read(Registration {
+                admits,
+                guarded,
+                open,
+                ..Registration::default()
+            })
+        };
+        let error = read(false, false, false).unwrap_err();
+        assert!(error.contains("must state who admits"), "{error}");
+        assert!(read(true, false, true).is_err() && read(false, true, true).is_err());
+        assert!(read(true, false, false).is_ok() && read(false, true, false).is_ok());
+        assert!(read(true, true, false).is_ok() && read(false, false, true).is_ok());
     }
 }

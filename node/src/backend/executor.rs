@@ -265,8 +265,7 @@ impl Executor {
         Ok(Started::AwaitingAcks(outcome.boxed()))
     }
 
-    /// Selects the recipients of an emit. The default is the call's socket, or the whole namespace
-    /// if there is no such socket.
+    /// Selects the recipients of an emit. Within a call, the default is the call's socket.
     fn to(&self, target: Option<Target>) -> Result<Broadcast, Refusal> {
         match (&self.origin, target) {
             (Origin::Socket(socket), None) => Ok(socket.own()),
@@ -288,9 +287,10 @@ impl Executor {
     /// Validates a target. A backend with channels may name more rooms.
     fn target(&self, target: Option<Target>) -> Result<socketio::Target, Refusal> {
         match (&self.backend.channels, target) {
-            (Some(_), Some(Target { rooms, except }))
+            (Some(_), Some(Target { rooms, except, all }))
                 if rooms.len() + except.len() <= roomcast_state::SERVER_TARGETS_MAX =>
             {
+                let rooms = messages::audience(all, rooms)?;
                 Ok(socketio::Target { rooms, except })
             }
             (_, target) => messages::target(target),

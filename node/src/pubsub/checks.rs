@@ -62,7 +62,7 @@ pub(super) fn check_publish(
         excludes_others: except.iter().any(|room| room != socket.id()),
         is_volatile: publish.class != EventClass::Logged,
     };
-    for name in &publish.target.rooms {
+    for name in publish.target.rooms.names() {
         let room = match socket.is_private_room(name) {
             true => Room::Private,
             false => Room::Named(name),

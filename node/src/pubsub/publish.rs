@@ -33,7 +33,7 @@ impl Pubsub {
                 send(socket, publish, ack, None)
             }
             Ok((None, publish)) => {
-                let rooms = &publish.target.rooms;
+                let rooms = publish.target.rooms.names();
                 match self.floods.admit_rooms_at_once(socket, rooms) {
                     Some(pending) => send(socket, publish, ack, pending),
                     None => return Some(Box::pin(self.publish_near_limit(socket, publish, ack))),
@@ -44,7 +44,7 @@ impl Pubsub {
     }
 
     async fn publish_near_limit(&self, socket: &Socket, publish: Publish, ack: Option<Ack>) {
-        let admitted = self.floods.admit_rooms(socket, &publish.target.rooms).await;
+        let admitted = self.floods.admit_rooms(socket, publish.target.rooms.names()).await;
         let grants = self.grants(socket);
         match checks::check_publish(grants.as_deref(), socket, &publish).and(admitted) {
             Ok(pending) => send(socket, publish, ack, pending),

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::reply::{Code, Refusal};
-use crate::socketio::{Event, EventClass, Socket, Target, UnloggedClass};
+use crate::socketio::{Audience, Event, EventClass, Socket, Target, UnloggedClass};
 use crate::spelling::{self, Name, Names};
 
 /// The maximum JSON depth of a published event.
@@ -166,7 +166,7 @@ impl WireTarget {
 impl Publish {
     /// Checks the limits that apply has for logged events. They hold for volatile events too.
     pub(super) fn check_limits(&self, socket: &Socket) -> Result<(), Refusal> {
-        let Target { rooms, except } = &self.target;
+        let (rooms, except) = (self.target.rooms.names(), &self.target.except);
         if rooms.len() + except.len() > TARGETS_MAX {
             let message =
                 format!("rooms and except must have at most {TARGETS_MAX} names in total");
@@ -215,7 +215,7 @@ impl Publish {
         let event_json = args::check_event(&args::join(&event.args[1..]), EVENT_DEPTH_MAX)
             .map_err(|error| Refusal::invalid(format!("the event {named:?}: {error}")))?;
         Ok(Self {
-            target: Target { rooms, except },
+            target: Target { rooms: Audience::Rooms(rooms), except },
             key: target.key,
             after_keys: target.after_keys.0,
             class: match target.volatile {

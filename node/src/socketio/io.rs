@@ -88,7 +88,8 @@ impl Io {
         extensions::state(&self.cluster)
     }
 
-    /// Selects the sockets in these rooms. Pass a socket's ID to select that socket.
+    /// Selects the sockets in these rooms. Pass a socket's ID to select that socket. An empty list
+    /// selects no socket.
     pub fn to(&self, rooms: impl Rooms) -> Broadcast {
         self.everyone().to(rooms)
     }
@@ -100,7 +101,7 @@ impl Io {
 
     /// Selects every socket of the namespace.
     pub fn everyone(&self) -> Broadcast {
-        self.publish(Target::default())
+        self.publish(Target::everyone())
     }
 
     /// Selects the sockets that match a [`Target`].

@@ -46,7 +46,7 @@ pub use connection::client::{Clients, Door};
 pub(crate) use connection::slot::HandlerInput;
 pub(crate) use emit::broadcast::EventClass;
 pub use emit::broadcast::{Broadcast, Unlogged};
-pub use emit::target::{Rooms, Target};
+pub use emit::target::{Audience, Rooms, Target};
 pub(crate) use handler::callbacks::{Callbacks, ConnectAttempt, SharedCallbacks, callbacks};
 #[doc(hidden)]
 pub use handler::compat::Opener;

@@ -463,7 +463,7 @@ async fn acks_are_routed_to_the_broadcast_that_requested_them() {
     let mut wires = [node.joined().await, node.joined().await];
     let socket = script.socket.lock().clone().unwrap();
     let asking = tokio::spawn(async move {
-        let everybody = socket.publish(Target::default());
+        let everybody = socket.publish(Target::everyone());
         let event = bytes::Bytes::from_static(br#"["q"]"#);
         everybody
             .timeout(Duration::from_secs(20))

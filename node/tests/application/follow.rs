@@ -10,7 +10,7 @@ use roomcast::config::Sources;
 use roomcast::ids::SocketId;
 use roomcast::state::{LifecycleKind, LifecycleRecord};
 use roomcast::{
-    ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError, ServeConfig,
+    Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError, ServeConfig,
     Server, Socket, What,
 };
 use roomcast_proto::offset::Offset;
@@ -244,7 +244,10 @@ async fn ann_and_ben_come_and_go(nodes: &Nodes) {
 
 async fn rooms_are_told_what_concerns_them(nodes: &Nodes, start: Offset) {
     let only = |rooms: &[&str], events: bool| FollowOptions {
-        rooms: rooms.iter().map(ToString::to_string).collect(),
+        rooms: match rooms {
+            [] => Audience::Everyone,
+            _ => Audience::Rooms(rooms.iter().map(ToString::to_string).collect()),
+        },
         events,
         lifecycle: !events,
         after: Some(start),
@@ -475,7 +478,7 @@ async fn dropped_records_are_reported_as_a_gap_and_stream_consumers_are_limited(
     all.pop();
     mark(&mut nodes.follow(2, &everything)).await;
     let many = FollowOptions {
-        rooms: vec!["r".to_owned(); roomcast::limits::FOLLOW_ROOMS_MAX + 1],
+        rooms: Audience::Rooms(vec!["r".to_owned(); roomcast::limits::FOLLOW_ROOMS_MAX + 1]),
         ..everything
     };
     assert_eq!(

@@ -107,7 +107,7 @@ async fn a_full_namespace_does_not_hold_back_a_backends_other_operations() {
         let emit = What::Emit(Emit {
             target: Some(Target {
                 rooms: (0..rooms).map(|room| format!("{number}:{room}")).collect(),
-                except: Vec::new(),
+                ..Target::default()
             }),
             event: Some(event("e", "[]")),
             ..Emit::default()

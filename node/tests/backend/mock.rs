@@ -254,7 +254,7 @@ pub(crate) fn join(room: &str) -> What {
 pub(crate) fn emit(room: Option<&str>, name: &str, args: &str) -> What {
     let target = |room: &str| Target {
         rooms: vec![room.to_owned()],
-        except: Vec::new(),
+        ..Target::default()
     };
     What::Emit(Emit {
         numeric_name: false,

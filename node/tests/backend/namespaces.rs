@@ -88,7 +88,7 @@ async fn a_backend_does_not_replace_the_same_instance_of_another_token() {
     }
     for (namespace, mut backend) in backends {
         assert_eq!(
-            outcome(&mut backend, 0, namespace, emit(None, "e", "[]")).await,
+            outcome(&mut backend, 0, namespace, emit(Some("r"), "e", "[]")).await,
             "ok"
         );
     }
@@ -120,7 +120,7 @@ async fn a_fence_does_not_hold_back_the_other_namespaces_of_a_backend() {
             ("/a", "ok"),
         ] {
             assert_eq!(
-                outcome(&mut backend, 0, name, emit(None, "e", "[]")).await,
+                outcome(&mut backend, 0, name, emit(Some("r"), "e", "[]")).await,
                 expected
             );
         }

@@ -47,7 +47,7 @@ enum Turn {
 #[derive(Default)]
 struct Application {
     asked: Mutex<Vec<(Option<String>, Value)>>,
-    /// The scripted responses by message type. The default response is `{}`.
+    /// The scripted responses by message type. By default, a connect is accepted.
     turns: Mutex<Vec<(&'static str, VecDeque<Turn>)>>,
 }
 
@@ -77,7 +77,11 @@ impl Application {
             .iter_mut()
             .find(|(of, turns)| *of == kind && !turns.is_empty());
         let turn = found.and_then(|(_, turns)| turns.pop_front());
-        turn.unwrap_or(Turn::Answer(StatusCode::OK, json!({})))
+        let default = match kind {
+            "connect" => json!({ "accept": true }),
+            _ => json!({}),
+        };
+        turn.unwrap_or(Turn::Answer(StatusCode::OK, default))
     }
 
     /// Waits for this many messages of a type, and returns them with their IDs.
@@ -304,6 +308,27 @@ async fn a_rejected_client_gets_a_connect_error_and_an_undecided_one_reconnects(
 }
 
 #[tokio::test]
+async fn an_emit_reaches_the_whole_namespace_only_with_all() {
+    let stage = Stage::set().await;
+    let (_client, socket, mut inbox) = stage.come(json!({}));
+    connected(&mut inbox).await;
+    for (emit, code) in [
+        (json!({ "event": "leak", "rooms": [] }), json!("invalid")),
+        (json!({ "event": "leak", "except": "a" }), json!("invalid")),
+        (json!({ "event": "news", "all": true }), Value::Null),
+    ] {
+        let response = json!({ "operations": [{ "emit": emit }], "answer": [{}] });
+        stage.application.answers("event", response);
+        assert_eq!(ask(&socket, "go", json!(1)).await["error"]["code"], code);
+    }
+    let Notice::Event(first) = notice(&mut inbox).await else {
+        panic!("no event");
+    };
+    assert_eq!(first.name, "news");
+    stage.end().await;
+}
+
+#[tokio::test]
 async fn retries_share_one_id_and_a_hung_webhook_leaves_the_outcome_unknown() {
     let stage = Stage::impatient().await;
     let application = &stage.application;
@@ -334,7 +359,7 @@ async fn retries_share_one_id_and_a_hung_webhook_leaves_the_outcome_unknown() {
 }
 
 #[tokio::test]
-async fn an_empty_webhook_response_admits_the_client() {
+async fn an_empty_response_completes_a_connected_or_an_event_request() {
     let stage = Stage::set().await;
     let application = &stage.application;
     for words in [
@@ -343,12 +368,6 @@ async fn an_empty_webhook_response_admits_the_client() {
         r#"{"operations":null,"answer":null}"#,
         r#"{"ok":true}"#,
     ] {
-        let admits = if words.contains("operations") {
-            ""
-        } else {
-            words
-        };
-        application.turns("connect", [Turn::Say(admits)]);
         application.turns("connected", [Turn::Say(words)]);
         let (_client, socket, mut inbox) = stage.come(json!({}));
         let Notice::Connected(_) = notice(&mut inbox).await else {
@@ -431,6 +450,8 @@ async fn an_error_page_admits_no_client_and_reaches_no_client() {
     let page = Turn::Say("<b>Fatal error</b>: secret");
     let error = |status| Turn::Answer(status, json!({ "error": "secret" }));
     let redirect = Turn::Answer(StatusCode::FOUND, json!({}));
+    let undecided = ["", "OK", "null"].map(Turn::Say);
+    stage.application.turns("connect", undecided);
     let turns = [page.clone(), redirect, error(StatusCode::FORBIDDEN)];
     stage.application.turns("connect", turns);
     let (_client, _socket, mut inbox) = stage.come(json!({}));

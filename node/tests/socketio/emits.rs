@@ -17,10 +17,7 @@ pub(crate) fn numbered(name: &str, number: usize) -> Bytes {
 
 /// The members of a room.
 pub(crate) fn room(name: &str) -> Target {
-    Target {
-        rooms: vec![name.to_owned()],
-        ..Target::default()
-    }
+    Target::to(name)
 }
 
 #[tokio::test]
@@ -104,7 +101,7 @@ async fn a_local_event_stays_on_its_node() {
     let (mut ben, _) = nodes[1].connect(r#"{"name":"ben"}"#).await;
     let origin = nodes[0].socket("ann").await;
     nodes[1].socket("ben").await;
-    let everybody = || origin.publish(Target::default());
+    let everybody = || origin.publish(Target::everyone());
     everybody()
         .local()
         .emit_raw(numbered("l", 1), Vec::new())
@@ -118,6 +115,26 @@ async fn a_local_event_stays_on_its_node() {
         assert_eq!(wire.event().await.0, [json!("t"), json!(2)]);
     }
     end(nodes).await;
+}
+
+#[tokio::test]
+async fn an_empty_list_of_rooms_selects_no_socket() {
+    let node = one_node(Options::default()).await;
+    let (mut ann, _) = node.connect(r#"{"name":"ann"}"#).await;
+    let socket = node.socket("ann").await;
+    let io = socket.io();
+    let nobody = || io.to(Vec::<String>::new());
+    let offset = nobody().emit("secret", ()).await.unwrap();
+    assert!(!io.delete_event(offset).await.unwrap(), "no event is stored");
+    nobody().transient().emit("secret", ()).unwrap();
+    let acks = nobody().emit_with_ack("secret", ()).await.unwrap();
+    assert!(acks.missing.is_empty());
+    nobody().sockets_join("staff").await.unwrap();
+    nobody().disconnect_sockets(true).await.unwrap();
+    io.to("staff").emit("secret", ()).await.unwrap();
+    io.emit("public", ()).await.unwrap();
+    assert_eq!(ann.event().await.0[0], "public");
+    end(vec![node]).await;
 }
 
 #[tokio::test]

@@ -34,10 +34,7 @@ fn array(value: &Value) -> Bytes {
 }
 
 fn room(name: &str) -> Target {
-    Target {
-        rooms: vec![name.to_owned()],
-        ..Target::default()
-    }
+    Target::to(name)
 }
 
 impl App {

@@ -193,7 +193,7 @@ impl Load {
             Abuse::LargeEvents | Abuse::NewRooms => post("publish", publish(&own)),
             Abuse::History => get(&format!("history?room={LARGE_ROOM}&last=100")),
             Abuse::PresenceRooms | Abuse::Joins => get("rooms?limit=1000"),
-            Abuse::Connects | Abuse::UnknownEvents => get("sockets?limit=1000"),
+            Abuse::Connects | Abuse::UnknownEvents => get("sockets?all=true&limit=1000"),
             Abuse::Forbidden => post("snapshot", json!({})),
             Abuse::Foreign => post("publish", publish(&self.foreign_namespace())),
         }

@@ -66,7 +66,7 @@ fn request() -> PublishRequest {
     PublishRequest {
         target: Some(Target {
             rooms: vec![ROOM.to_owned()],
-            except: Vec::new(),
+            ..Target::default()
         }),
         event: Some(Event {
             name: "m".to_owned(),

@@ -215,9 +215,9 @@ impl Callers {
                 let target = format!("/v1/event?namespace={namespace}&offset={offset}");
                 return self.call(caller, &target, None).await;
             }
-            Action::DeletePublished { notify } => {
+            Action::DeletePublished => {
                 let offset = field(previous, "offset");
-                let body = json!({ "namespace": namespace, "offset": offset, "notify": notify });
+                let body = json!({ "namespace": namespace, "offset": offset });
                 return (self.call(caller, "/v1/delete-event", Some(&body.to_string()))).await;
             }
             Action::Emit(event) => return self.socket(connection).await?.emit(&event).await,

@@ -40,7 +40,7 @@ fn generated() -> BTreeSet<String> {
                 format!("POST {path}")
             }
             Action::ReadPublished => "GET /v1/event".to_owned(),
-            Action::DeletePublished { .. } => "POST /v1/delete-event".to_owned(),
+            Action::DeletePublished => "POST /v1/delete-event".to_owned(),
             Action::Renew => "token".to_owned(),
             Action::JoinWithToken(_) => "join".to_owned(),
             Action::Connect(_) | Action::Resume => "connect".to_owned(),

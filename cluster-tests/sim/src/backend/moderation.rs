@@ -35,7 +35,7 @@ impl Backend {
             fail("moderation", format!("{offset} is read as {event}"));
         }
 
-        let body = json!({ "namespace": NAMESPACE, "offset": offset, "notify": true });
+        let body = json!({ "namespace": NAMESPACE, "offset": offset });
         let is_found = !api::write(self.run, "/v1/delete-event", body)
             .await?
             .is_null();

@@ -41,7 +41,7 @@ fn texts(value: &Value) -> Vec<String> {
 fn target(room: &str) -> Option<api::Target> {
     Some(api::Target {
         rooms: vec![room.to_owned()],
-        except: Vec::new(),
+        ..api::Target::default()
     })
 }
 

@@ -8,7 +8,6 @@ use roomcast_cluster::CommandError;
 use roomcast_types::limits;
 use serde_json::json;
 
-use super::opt_in;
 use crate::api::messages;
 use crate::socketio::{Refusal, error_json, retry_after_ms};
 
@@ -128,10 +127,7 @@ impl From<QueryRejection> for HttpError {
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         let message: String = self.message.chars().take(MESSAGE_CHARS_MAX).collect();
-        let mut error = error_json(self.code, &message);
-        if let Some(fields) = error.as_object_mut().filter(|_| !opt_in::is_requested()) {
-            fields.remove("reason");
-        }
+        let error = error_json(self.code, &message);
         let body = json!({ "ok": false, "error": error });
         let mut response = (self.status, Json(body)).into_response();
         let headers = response.headers_mut();

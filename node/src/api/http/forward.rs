@@ -20,15 +20,11 @@ use tower::ServiceExt;
 
 use super::error::{AdminError, HttpError};
 use super::node::NodeHandle;
-use super::opt_in;
 use super::scopes::rule;
 use crate::config::Scope;
 use crate::socketio::Refusal;
 
 const PARAMETER: &str = "node=";
-/// Ends the path of a forwarded request that has opted in to all fields. Headers are not
-/// forwarded, and the routers of all versions ignore a fragment.
-const ALL_FIELDS: &str = "#all-fields";
 
 /// Sends API requests to other nodes.
 #[async_trait]
@@ -120,11 +116,7 @@ async fn route_request(nodes: &dyn Forwarding, request: Request) -> Result<Desti
         let message = "the request's content type must be application/json";
         return Err(HttpError::new(status, "invalid", message));
     }
-    let mut remote_path = path.clone();
-    if opt_in::is_requested() {
-        remote_path.push_str(ALL_FIELDS);
-    }
-    Ok(match nodes.forward(node, remote_path, posted).await? {
+    Ok(match nodes.forward(node, path.clone(), posted).await? {
         Some(remote) => Destination::Remote(response(remote)),
         None => {
             let invalid = || Refusal::invalid("the request path is not valid");
@@ -182,11 +174,8 @@ impl ApiRequestHandler for ForwardedRequests {
             Some(_) => Method::POST,
             None => Method::GET,
         };
-        let mut request = Request::builder().method(method);
-        if path.ends_with(ALL_FIELDS) {
-            request = request.header(opt_in::HEADER, opt_in::ALL);
-        }
-        let request = request
+        let request = Request::builder()
+            .method(method)
             .uri(path)
             .header(header::CONTENT_TYPE, "application/json")
             .body(Body::from(body.unwrap_or_default()));

@@ -20,7 +20,6 @@
 //! - `console`: serves the console's files.
 //! - `route_list`: builds a router from a list of routes.
 //! - `parameters`: parses query parameters.
-//! - `opt_in`: the response fields that a request must opt in to.
 //! - `error`: the error responses.
 //!
 //! Routes that change anything accept only JSON, so a browser cannot send them cross-site without a
@@ -38,7 +37,6 @@ mod forward;
 pub mod json;
 mod listener;
 mod node;
-mod opt_in;
 mod parameters;
 mod route_list;
 mod routes;

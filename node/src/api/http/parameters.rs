@@ -48,6 +48,15 @@ impl Parameters {
         Ok(self.one(name)?.unwrap_or_default())
     }
 
+    /// Takes the namespace of an operation. Only an absent one means `/`.
+    pub(super) fn namespace(&mut self) -> Result<String, Refusal> {
+        let is_empty = |(name, value): &(String, String)| name == "namespace" && value.is_empty();
+        match self.pairs.iter().any(is_empty) {
+            true => Err(Refusal::invalid(spelling::EMPTY_NAMESPACE)),
+            false => self.text("namespace"),
+        }
+    }
+
     pub(super) fn number(&mut self, name: &'static str) -> Result<Option<u32>, Refusal> {
         let Some(text) = self.one(name)? else {
             return Ok(None);

@@ -16,7 +16,6 @@ use super::auth::{self, Access, ApiAuth};
 use super::console;
 use super::error::{HttpError, unknown_path, unsupported_method};
 use super::forward::{self, Forwarding};
-use super::opt_in;
 use super::route_list::all;
 use super::settings;
 use super::status::{self, StatusSource};
@@ -151,7 +150,6 @@ fn with_defaults(router: Router) -> Router {
         .fallback(unknown_path)
         .method_not_allowed_fallback(unsupported_method)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(middleware::from_fn(opt_in::middleware))
         .layer(middleware::from_fn(limit_and_count))
 }
 

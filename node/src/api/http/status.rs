@@ -20,7 +20,6 @@ use super::diagnostics;
 use super::error::HttpError;
 use super::json::OPENAPI;
 use super::node::NodeHandle;
-use super::opt_in::OptIn;
 use super::parameters::{Parameters, RawQuery};
 use super::status_hosts::ReportWithHosts;
 use crate::api::messages::BackendReport;
@@ -66,9 +65,8 @@ pub(super) struct StatusResponse {
     #[cfg_attr(test, schemars(with = "NamespaceReport"))]
     namespace: Option<NamespaceReport>,
     /// The highest feature level of any group, or null before this node has joined. A version with
-    /// a lower level cannot run in this cluster. Needs the header `Roomcast-Fields: all`.
-    #[serde(skip_serializing_if = "OptIn::is_omitted")]
-    feature_level: OptIn<Option<u32>>,
+    /// a lower level cannot run in this cluster.
+    feature_level: Option<u32>,
 }
 
 /// The optional parts of a status request.
@@ -130,8 +128,8 @@ async fn status_response(
     StatusResponse {
         node: ReportWithHosts::new(node, &hosts),
         namespace,
-        feature_level: OptIn::new(|| {
-            let groups = diagnostics?.cluster().ok()?.groups().iter();
+        feature_level: diagnostics.and_then(|diagnostics| {
+            let groups = diagnostics.cluster().ok()?.groups().iter();
             groups.map(|group| group.features().level()).max()
         }),
     }

@@ -28,7 +28,7 @@ pub(crate) use refusal::{
 };
 pub use report::BackendReport;
 pub(crate) use target::{
-    class, data, event_offset, limit, names, namespace, offset, resume_offset, room, socket_id,
+    audience, class, data, event_offset, limit, names, namespace, offset, resume_offset, room, socket_id,
     target, timeout,
 };
 

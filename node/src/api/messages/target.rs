@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::refusal::not_found;
 use crate::socketio::rooms::boundary;
-use crate::socketio::{EventClass, Refusal, Target, UnloggedClass};
+use crate::socketio::{Audience, EventClass, Refusal, Target, UnloggedClass};
 use crate::spelling;
 
 /// Validates a namespace name. An empty name means `/`.
@@ -31,9 +31,24 @@ pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
     Err(Refusal::invalid(format!("namespace {wrong}")))
 }
 
-/// Validates a target. `None` means every socket of the namespace.
+/// Validates a selection of sockets. Protobuf cannot tell an empty list from an absent one, so both
+/// are errors.
+pub(crate) fn audience(all: bool, rooms: Vec<String>) -> Result<Audience, Refusal> {
+    match (all, rooms.is_empty()) {
+        (true, true) => Ok(Audience::Everyone),
+        (false, false) => Ok(Audience::Rooms(rooms)),
+        (false, true) => Err(Refusal::invalid(
+            "the request names no room; expected: a room, or `all` for the whole namespace",
+        )),
+        (true, false) => Err(Refusal::invalid(
+            "the request has both `all` and rooms; expected: one of them",
+        )),
+    }
+}
+
+/// Validates a target.
 pub(crate) fn target(target: Option<api::Target>) -> Result<Target, Refusal> {
-    let api::Target { rooms, except } = target.unwrap_or_default();
+    let api::Target { rooms, except, all } = target.unwrap_or_default();
     check_names("rooms", &rooms)?;
     check_names("except", &except)?;
     if rooms.len() + except.len() > limits::TARGET_NAMES_MAX {
@@ -43,6 +58,7 @@ pub(crate) fn target(target: Option<api::Target>) -> Result<Target, Refusal> {
         );
         return Err(Refusal::invalid(message));
     }
+    let rooms = audience(all, rooms)?;
     Ok(Target { rooms, except })
 }
 

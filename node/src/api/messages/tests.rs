@@ -126,6 +126,7 @@ fn out_of_range_names_and_numbers_are_rejected_with_the_field_name() {
         target(Some(api::Target {
             rooms: rooms.to_vec(),
             except: except.to_vec(),
+all: false,
         }))
         .map_err(|refusal| refusal.message.into_owned())
     };
@@ -143,7 +144,7 @@ fn out_of_range_names_and_numbers_are_rejected_with_the_field_name() {
         of(&one, &["x".into(), String::new()]),
         Err("except[1] is empty".into())
     );
-    assert_eq!(target(None).unwrap().rooms, [""; 0]);
+    assert!(target(None).is_err() && of(&[], &one).is_err());
     assert_eq!(
         names(Vec::new()),
         Err(Refusal::invalid("the rooms to join or leave are missing"))

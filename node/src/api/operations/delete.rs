@@ -15,14 +15,8 @@ impl Operations {
     ) -> Result<DeleteEventResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let offset = messages::event_offset("offset", &request.offset)?;
-        let is_deleted = if request.notify {
-            check_feature(&io, Feature::Moderation)?;
-            io.delete_with_notice(offset).await?
-        } else {
-            check_feature(&io, Feature::UntrustedUsers)?;
-            let deleted = io.delete_event(offset).await;
-            deleted.map_err(|error| io.refusal(error))?
-        };
+        check_feature(&io, Feature::Moderation)?;
+        let is_deleted = io.delete_with_notice(offset).await?;
         is_deleted
             .then_some(DeleteEventResponse {})
             .ok_or_else(messages::no_such_event)

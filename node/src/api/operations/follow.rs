@@ -28,7 +28,7 @@ impl Operations {
             after => Some(messages::offset("after", after)?),
         };
         let options = FollowOptions {
-            rooms: request.rooms,
+            rooms: messages::audience(request.all, request.rooms)?,
             after,
             events: request.events,
             lifecycle: request.lifecycle,

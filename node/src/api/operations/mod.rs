@@ -40,18 +40,9 @@ use crate::socketio::{Code, Io, OperationError, Refusal, Target};
 pub struct Operations {
     io: Late<Io>,
     caller: Caller,
-    /// Whether the HTTP API rejects an empty list of target rooms.
-    pub(crate) is_strict: bool,
 }
 
 impl Operations {
-    pub(crate) fn new(is_strict: bool) -> Self {
-        Self {
-            is_strict,
-            ..Self::default()
-        }
-    }
-
     /// Enables the operations.
     pub(crate) fn unlock(&self, io: Io) {
         self.io.set(io);
@@ -64,7 +55,7 @@ impl Operations {
         };
         let limited = Self {
             caller: caller.clone(),
-            ..Self::new(self.is_strict)
+            ..Self::default()
         };
         if let Some(io) = self.io.get() {
             limited.unlock(io.clone());
@@ -116,7 +107,7 @@ fn check_feature(io: &Io, feature: roomcast_state::Feature) -> Result<(), Refusa
 
 /// Checks the length of the target's room names.
 fn check_names(io: &Io, target: &Target) -> Result<(), Refusal> {
-    let names = target.rooms.iter().chain(&target.except);
+    let names = target.rooms.names().iter().chain(&target.except);
     check_lengths(io, names)
 }
 

@@ -39,11 +39,10 @@ async fn pages_list_each_revocation_once() {
     node.end().await;
 }
 
-fn deletion(namespace: &str, offset: Offset, notify: bool) -> DeleteEventRequest {
+fn deletion(namespace: &str, offset: Offset) -> DeleteEventRequest {
     DeleteEventRequest {
         namespace: namespace.to_owned(),
         offset: offset.to_string(),
-        notify,
     }
 }
 
@@ -52,12 +51,12 @@ async fn simultaneous_and_repeated_deletions_publish_one_notice_to_each_room() {
     let (node, io, operations) = start().await;
     let spam = io.to(["a", "b"]).except("c").emit("spam", ());
     let spam = spam.await.unwrap();
-    let delete = |namespace| operations.delete_event(deletion(namespace, spam, true));
+    let delete = |namespace| operations.delete_event(deletion(namespace, spam));
     let (other, first, second) = tokio::join!(delete("/other"), delete("/"), delete("/"));
     assert_eq!(other.unwrap_err().code.word(), "not_found");
     assert!(first.is_ok() && second.is_ok() && delete("/").await.is_ok());
     for room in ["a", "b"] {
-        let page = io.history(room, HistoryFrom::Oldest, 9).await.unwrap();
+        let page = io.history(room, HistoryFrom::After(spam), 9).await.unwrap();
         let [(_, notice)] = &page.events[..] else {
             panic!("{page:?}");
         };
@@ -77,6 +76,10 @@ async fn an_event_on_behalf_of_a_user_is_read_with_that_user_and_the_origin_of_t
     let (node, _, operations) = start().await;
     let publish = |identity: &str| {
         operations.publish(api::PublishRequest {
+            target: Some(api::Target {
+                all: true,
+                ..Default::default()
+            }),
             event: Some(api::Event {
                 name: "chat".into(),
                 ..Default::default()
@@ -120,7 +123,7 @@ async fn rooms_without_members_are_listed_on_request_until_their_events_are_dele
         let request = api::PublishRequest {
             target: Some(api::Target {
                 rooms: vec![room.into()],
-                except: Vec::new(),
+                ..Default::default()
             }),
             event: Some(api::Event {
                 name: "note".into(),
@@ -161,11 +164,14 @@ async fn a_deleted_event_is_in_no_history_and_no_replay() {
     let spam = io.to("r").emit("spam", ()).await.unwrap();
     let last = io.to("r").emit("last", ()).await.unwrap();
     for (namespace, error) in [("/other", Some("not_found")), ("/", None), ("/", None)] {
-        let deleted = operations.delete_event(deletion(namespace, spam, false));
+        let deleted = operations.delete_event(deletion(namespace, spam));
         assert_eq!(deleted.await.err().map(|it| it.code.word()), error);
     }
-    let page = io.history("r", HistoryFrom::Oldest, 9).await.unwrap();
-    assert_eq!((page.events.len(), page.complete), (2, true));
+    let page = io.history("r", HistoryFrom::After(first), 9).await.unwrap();
+    let [(kept, _), _notice] = &page.events[..] else {
+        panic!("{page:?}");
+    };
+    assert_eq!((kept, page.complete), (&last.to_string(), true));
     let options = FollowOptions {
         after: Some(first),
         ..FollowOptions::default()

@@ -11,6 +11,7 @@ fn backend(id: &str, namespaces: &[&str]) -> Arc<Backend> {
     let registration = |name: &&str| Registration {
         namespace: (*name).to_owned(),
         admits: id.starts_with("admits"),
+        open: !id.starts_with("admits"),
         ..Registration::default()
     };
     let hello = Hello {
@@ -142,6 +143,7 @@ fn connects_go_to_a_backend_that_has_registered_for_admission() {
     );
     let registration = Registration {
         namespace: "/".to_owned(),
+        open: true,
         ..Registration::default()
     };
     let hello = Hello {

@@ -165,7 +165,7 @@ fn required_name<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error>
     Name::deserialize(from).map(|name| name.0)
 }
 
-/// The response to a connect request: the client's identity, or a rejection.
+/// The response to a connect request. Only `identity` or `accept` admits the client.
 #[derive(Debug, Default, Deserialize)]
 #[cfg_attr(
     test,
@@ -177,6 +177,9 @@ pub(super) struct ConnectResponse {
     /// An empty identity counts as absent, so it does not replace a token's identity.
     #[serde(deserialize_with = "name")]
     pub(super) identity: Option<String>,
+    /// `true` admits the client without a new identity. `false` never admits it.
+    #[serde(deserialize_with = "crate::spelling::optional_switch")]
+    accept: Option<bool>,
     #[serde(deserialize_with = "non_null")]
     pub(super) data: Option<Value>,
     #[serde(deserialize_with = "optional")]
@@ -195,7 +198,12 @@ pub(super) struct ConnectResponse {
 }
 
 impl Contents for ConnectResponse {
-    const ADMITS: bool = true;
+    fn check(&self) -> Result<(), &'static str> {
+        match self.reject.is_some() || self.accept.unwrap_or(self.identity.is_some()) {
+            true => Ok(()),
+            false => Err("the response decides nothing; expected: identity, accept: true or reject"),
+        }
+    }
 }
 
 /// A field that belongs to the other response type. An application with one type for both responses
@@ -267,6 +275,9 @@ pub(super) struct EventResponse {
     #[serde(rename = "identity")]
     #[cfg_attr(test, schemars(skip))]
     _identity: Nothing,
+    #[serde(rename = "accept")]
+    #[cfg_attr(test, schemars(skip))]
+    _accept: Nothing,
     #[serde(rename = "data")]
     #[cfg_attr(test, schemars(skip))]
     _data: Nothing,
@@ -278,9 +289,7 @@ pub(super) struct EventResponse {
     _reject: Nothing,
 }
 
-impl Contents for EventResponse {
-    const ADMITS: bool = false;
-}
+impl Contents for EventResponse {}
 
 /// Skips the entries `null` and `[]`, which is PHP's empty object.
 fn operations<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketOperation>, D::Error> {
@@ -392,8 +401,10 @@ impl TryFrom<OperationFields> for SocketOperation {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "WebhookEmit"))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Emit {
-    /// If this and `except` are absent, the target is the socket itself. An empty list means every
-    /// socket of the namespace.
+    /// Selects every socket of the namespace. It cannot be combined with `rooms`.
+    #[serde(default, deserialize_with = "switch")]
+    pub(super) all: bool,
+    /// At least one room. Without this, `all` and `except`, the target is the socket itself.
     #[serde(default, deserialize_with = "names")]
     pub(super) rooms: Option<Vec<String>>,
     #[serde(default, deserialize_with = "names")]
@@ -502,7 +513,7 @@ mod tests {
 
     #[test]
     fn one_response_type_can_serve_both_connects_and_events() {
-        let both = r#"{"identity":null,"data":null,"recovery":null,"reject":null,
+        let both = r#"{"identity":null,"accept":null,"data":null,"recovery":null,"reject":null,
             "operations":[],"answer":null,"error":null}"#;
         assert!(serde_json::from_str::<ConnectResponse>(both).is_ok());
         assert!(serde_json::from_str::<EventResponse>(both).is_ok());

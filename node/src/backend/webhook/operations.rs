@@ -100,13 +100,12 @@ impl PreparedEmit {
 }
 
 fn prepare(socket: &Socket, emit: Emit) -> Result<PreparedEmit, Refusal> {
-    let own = emit.rooms.is_none() && emit.except.is_none();
-    let target = Target {
-        rooms: match own {
-            true => vec![socket.id().to_owned()],
-            false => emit.rooms.unwrap_or_default(),
+    let target = match (emit.all, emit.rooms, emit.except) {
+        (false, None, None) => Target::to(socket.id()),
+        (all, rooms, except) => Target {
+            rooms: messages::audience(all, rooms.unwrap_or_default())?,
+            except: except.unwrap_or_default(),
         },
-        except: emit.except.unwrap_or_default(),
     };
     let event = messages::payload(Some(api::Event {
         name: emit.event,

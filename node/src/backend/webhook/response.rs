@@ -1,8 +1,8 @@
 //! Parses the body of a webhook response.
 //!
 //! Many frameworks respond with a bare receipt, such as `OK`, `null` or `{"ok":true}`. A receipt
-//! counts as an empty response, which admits a client. A broken application also responds with the
-//! status 200, so only listed receipts count where a response decides access.
+//! counts as an empty response. Neither admits a client, because an early return and a catch-all
+//! route respond like that too.
 
 use roomcast_proto::socketio::{plain, tree};
 use serde::Deserialize;
@@ -11,29 +11,17 @@ use serde_json::Value;
 
 /// Some editors add this to a source file, and the application then prints it before its output.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// The texts that confirm receipt. PHP prints `true` as `1`.
-const RECEIPTS: [&str; 11] = [
-    "ok",
-    "success",
-    "received",
-    "accepted",
-    "created",
-    "no content",
-    "done",
-    "200",
-    "200 ok",
-    "true",
-    "1",
-];
 /// The texts that confirm receipt inside an object, where a number may be an error code.
 const RECEIPT_VALUES: [&str; 4] = ["ok", "success", "received", "accepted"];
-/// The longest text that can be a receipt without being listed.
+/// The longest text that can be a receipt.
 const PHRASE_BYTES_MAX: usize = 64;
 
 /// The contents of a kind of response.
 pub(super) trait Contents: DeserializeOwned + Default {
-    /// Whether an empty response admits a client.
-    const ADMITS: bool;
+    /// Checks that the response says everything that its request needs.
+    fn check(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
 }
 
 /// A parsed response body.
@@ -48,15 +36,25 @@ pub(super) enum ResponseBody<T> {
 /// Parses a response body. Contents are always an object.
 ///
 /// # Errors
-/// The body is neither valid contents nor a receipt. It might be a rejection or an error page.
+/// The body is neither valid contents nor a receipt, or it lacks a decision. It might be a
+/// rejection or an error page.
 pub(super) fn read<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> {
+    let body = parse::<T>(body)?;
+    match &body {
+        ResponseBody::Contents(contents) => contents.check()?,
+        ResponseBody::Receipt => T::default().check()?,
+    }
+    Ok(body)
+}
+
+fn parse<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = body.trim_ascii();
     if body.is_empty() || body == b"null" {
         return Ok(ResponseBody::Contents(T::default()));
     }
     if !body.starts_with(b"{") {
-        return match is_listed_receipt(body) || !T::ADMITS && is_phrase(body) {
+        return match is_phrase(body) || is_empty_array(body) {
             true => Ok(ResponseBody::Receipt),
             false => Err("the body is neither a JSON object nor a receipt such as OK".to_owned()),
         };
@@ -68,15 +66,9 @@ pub(super) fn read<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> 
     }
 }
 
-fn is_listed_receipt(body: &[u8]) -> bool {
-    let is_listed =
-        |text: &str| RECEIPTS.contains(&text.to_lowercase().trim_end_matches(['.', '!']));
-    match tree::read(body) {
-        // PHP encodes an empty object as an empty array.
-        Ok(Value::Array(items)) => items.is_empty(),
-        Ok(Value::String(text)) => text.is_empty() || is_listed(&text),
-        _ => std::str::from_utf8(body).is_ok_and(is_listed),
-    }
+/// PHP encodes an empty object as an empty array.
+fn is_empty_array(body: &[u8]) -> bool {
+    matches!(tree::read(body), Ok(Value::Array(items)) if items.is_empty())
 }
 
 /// Whether a body is one short line without markup, unlike an error page.
@@ -134,9 +126,10 @@ mod tests {
 
     /// Frameworks send these bodies when a handler returns nothing or only reports success.
     #[test]
-    fn an_empty_response_is_valid() {
+    fn an_empty_response_completes_an_event_but_admits_no_client() {
         for nothing in ["", " \n", "null", "\u{feff}null", "{}", "\u{feff}{}"] {
-            let said = read::<ConnectResponse>(nothing.as_bytes()).unwrap();
+            assert!(read::<ConnectResponse>(nothing.as_bytes()).is_err());
+            let said = read::<EventResponse>(nothing.as_bytes()).unwrap();
             assert!(matches!(said, ResponseBody::Contents(_)), "{nothing:?}");
         }
         for receipt in [
@@ -153,14 +146,9 @@ mod tests {
             r#"{"received":true}"#,
             r#"{"status":"OK","message":null}"#,
         ] {
-            for said in [
-                read::<ConnectResponse>(receipt.as_bytes())
-                    .map(|said| matches!(said, ResponseBody::Receipt)),
-                read::<EventResponse>(receipt.as_bytes())
-                    .map(|said| matches!(said, ResponseBody::Receipt)),
-            ] {
-                assert_eq!(said, Ok(true), "{receipt:?}");
-            }
+            assert!(read::<ConnectResponse>(receipt.as_bytes()).is_err());
+            let said = read::<EventResponse>(receipt.as_bytes()).unwrap();
+            assert!(matches!(said, ResponseBody::Receipt), "{receipt:?}");
         }
     }
 
@@ -202,18 +190,19 @@ mod tests {
     }
 
     #[test]
-    fn only_a_listed_success_response_admits_a_client() {
+    fn only_an_identity_or_accept_admits_a_client() {
+        for text in [r#"{"identity":"ann"}"#, r#"{"accept":true}"#] {
+            assert!(read::<ConnectResponse>(text.as_bytes()).is_ok(), "{text}");
+        }
         for text in [
             "Unauthorized",
-            "not ok",
-            "0",
-            "403",
-            "\"no\"",
-            "nul",
-            "Créé",
+            r#"{"identity":""}"#,
+            r#"{"identity":null,"data":{"name":"Ann"}}"#,
+            r#"{"recovery":"off"}"#,
+            r#"{"accept":false}"#,
+            r#"{"accept":false,"identity":"ann"}"#,
         ] {
             assert!(read::<ConnectResponse>(text.as_bytes()).is_err(), "{text}");
-            assert!(read::<EventResponse>(text.as_bytes()).is_ok(), "{text}");
         }
     }
 }

@@ -17,7 +17,7 @@ use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use serde::Serialize;
 
-use super::target::{OperationOrigin, Rooms, Target};
+use super::target::{Audience, NOBODY, OperationOrigin, Rooms, Target};
 use crate::socketio::Answers;
 use crate::socketio::arguments;
 use crate::socketio::handler::Event;
@@ -103,9 +103,13 @@ impl Broadcast {
         Self { source, ..self }
     }
 
-    /// Adds target rooms. A socket that is in several of them gets the event once.
+    /// Restricts the selection to these rooms and those of earlier calls. A socket that is in
+    /// several of them gets the event once. Without any room, no socket is selected.
     pub fn to(mut self, rooms: impl Rooms) -> Self {
-        self.target.rooms.extend(rooms.into_names());
+        match &mut self.target.rooms {
+            Audience::Rooms(names) => names.extend(rooms.into_names()),
+            everyone @ Audience::Everyone => *everyone = Audience::Rooms(rooms.into_names()),
+        }
         self
     }
 
@@ -260,6 +264,11 @@ impl Broadcast {
     }
 
     fn publish(self, event: Bytes, attachments: Vec<Bytes>, request: Option<u64>) -> Operation {
+        if self.target.rooms.is_nobody() && request.is_none() {
+            // No room may store the event. A leave of no socket gives the caller an offset that is
+            // in order with its other operations, and that names no event.
+            return self.sockets_leave(NOBODY);
+        }
         let OperationOrigin {
             group,
             namespace,
@@ -271,11 +280,12 @@ impl Broadcast {
         }
         roomcast_platform::metrics::events_published()
             .increment(u64::from(request != Some(PACKET_REQUEST)));
+        let (rooms, except) = self.target.into_lists();
         let publish = Publish {
             socket: socket.as_deref().map(socket_ref),
             namespace: namespace.to_string(),
-            rooms: self.target.rooms,
-            except: self.target.except,
+            rooms,
+            except,
             event,
             attachments,
             key: self.key,
@@ -326,10 +336,11 @@ impl Broadcast {
 
     fn select(self, kind: impl FnOnce(Option<Selector>) -> Kind) -> Operation {
         let Self { origin, target, .. } = self;
+        let (rooms, except) = target.into_lists();
         let selector = Selector {
             namespace: origin.namespace.to_string(),
-            rooms: target.rooms,
-            except: target.except,
+            rooms,
+            except,
         };
         Operation::new(origin.group, origin.socket, kind(Some(selector)))
     }
@@ -397,12 +408,13 @@ impl Unlogged {
             socket,
         } = origin;
         check(&event, &attachments, group.event_bytes_max())?;
-        let rooms = |names: Vec<String>| names.into_iter().map(Arc::from).collect();
+        let (rooms, except) = target.into_lists();
+        let shared = |names: Vec<String>| names.into_iter().map(Arc::from).collect();
         let event = roomcast_state::Event {
             position: Position::ZERO,
             namespace,
-            rooms: rooms(target.rooms),
-            except: rooms(target.except),
+            rooms: shared(rooms),
+            except: shared(except),
             event,
             attachments,
             source,

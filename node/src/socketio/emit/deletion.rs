@@ -59,9 +59,11 @@ impl Io {
         if event.is_announced {
             return Ok(true);
         }
-        let target = Target {
-            rooms: event.rooms.iter().map(ToString::to_string).collect(),
-            except: Vec::new(),
+        let rooms: Vec<String> = event.rooms.iter().map(ToString::to_string).collect();
+        // An event without rooms was published to the whole namespace.
+        let target = match rooms.is_empty() {
+            true => Target::everyone(),
+            false => Target::to(rooms),
         };
         let notice = self.notice_of(offset);
         let publish = self.publish(target).emit_raw(notice, Vec::new());

@@ -4,13 +4,70 @@ use std::sync::Arc;
 
 use roomcast_cluster::{Cluster, Group, LocalSocket};
 
+/// A selection that both names and excludes a room has no sockets, so any short name would do.
+pub(super) const NOBODY: &str = "-";
+
+/// The whole namespace, or some of its rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Audience {
+    /// Every socket of the namespace.
+    Everyone,
+    /// The sockets in any of these rooms. An empty list selects no socket.
+    Rooms(Vec<String>),
+}
+
+impl Audience {
+    /// Returns the named rooms. The whole namespace has none.
+    pub(crate) fn names(&self) -> &[String] {
+        match self {
+            Self::Everyone => &[],
+            Self::Rooms(rooms) => rooms,
+        }
+    }
+
+    pub(crate) fn is_nobody(&self) -> bool {
+        matches!(self, Self::Rooms(rooms) if rooms.is_empty())
+    }
+}
+
 /// The recipients of an event.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// The target rooms. An empty list means every socket of the namespace.
-    pub rooms: Vec<String>,
+    /// The selected sockets.
+    pub rooms: Audience,
     /// Sockets in any of these rooms are excluded.
     pub except: Vec<String>,
+}
+
+impl Target {
+    /// Selects every socket of the namespace.
+    #[must_use]
+    pub fn everyone() -> Self {
+        Self {
+            rooms: Audience::Everyone,
+            except: Vec::new(),
+        }
+    }
+
+    /// Selects the sockets in any of these rooms. An empty list selects no socket.
+    pub fn to(rooms: impl Rooms) -> Self {
+        Self {
+            rooms: Audience::Rooms(rooms.into_names()),
+            except: Vec::new(),
+        }
+    }
+
+    /// Returns the target rooms and the excluded rooms in the form of the Raft log and its queries,
+    /// in which an empty list of target rooms means the whole namespace.
+    pub(crate) fn into_lists(self) -> (Vec<String>, Vec<String>) {
+        match self.rooms {
+            Audience::Everyone => (Vec::new(), self.except),
+            Audience::Rooms(rooms) if rooms.is_empty() => {
+                (vec![NOBODY.to_owned()], vec![NOBODY.to_owned()])
+            }
+            Audience::Rooms(rooms) => (rooms, self.except),
+        }
+    }
 }
 
 /// One or more room names: a string, an integer, or an array, slice or vector of strings.

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::history::entry_bytes;
 use super::page_memory::PageMemory;
+use crate::socketio::emit::target::Audience;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
@@ -35,15 +36,14 @@ const ROOM_OVERHEAD_BYTES: usize = 40;
 /// The options of [`Io::follow`]. The default streams everything in the namespace, starting now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FollowOptions {
-    /// Restricts the stream to these rooms. An empty list means the whole namespace. At most
-    /// [`limits::FOLLOW_ROOMS_MAX`] rooms are allowed.
+    /// The whole namespace, or 1 to [`limits::FOLLOW_ROOMS_MAX`] rooms.
     ///
-    /// The stream then contains:
+    /// The stream of some rooms contains:
     /// - events published to one of the rooms, but not events published to the whole namespace;
     /// - joins and leaves of the rooms;
     /// - the lifecycle of sockets while they are members;
     /// - everything about a socket whose private room is listed.
-    pub rooms: Vec<String>,
+    pub rooms: Audience,
     /// Start after this offset. `None` starts now.
     pub after: Option<Offset>,
     /// Whether to include logged events. Events that request acknowledgements are never included.
@@ -55,7 +55,7 @@ pub struct FollowOptions {
 impl Default for FollowOptions {
     fn default() -> Self {
         Self {
-            rooms: Vec::new(),
+            rooms: Audience::Everyone,
             after: None,
             events: true,
             lifecycle: true,
@@ -159,10 +159,10 @@ impl Io {
     /// ```
     ///
     /// # Errors
-    /// `Overloaded` if this node has reached its limit of streams. `Invalid` if the options list
-    /// too many rooms.
+    /// `Overloaded` if this node has reached its limit of streams. `Invalid` if the options' list
+    /// of rooms is empty or too long.
     pub fn follow(&self, options: FollowOptions) -> Result<Follow, OperationError> {
-        if options.rooms.len() > limits::FOLLOW_ROOMS_MAX {
+        if options.rooms.is_nobody() || options.rooms.names().len() > limits::FOLLOW_ROOMS_MAX {
             return Err(OperationError::Invalid);
         }
         let Some(permit) = self.cluster.reserve_stream_slot(&self.namespace) else {
@@ -250,7 +250,7 @@ impl Follow {
     fn query(&self, from: StreamFrom) -> Stream {
         Stream {
             namespace: Arc::clone(&self.namespace),
-            rooms: self.options.rooms.clone(),
+            rooms: self.options.rooms.names().to_vec(),
             events: self.options.events,
             lifecycle: self.options.lifecycle,
             from,

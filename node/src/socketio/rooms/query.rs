@@ -53,10 +53,11 @@ impl Broadcast {
         after: Option<SocketId>,
         limit: usize,
     ) -> Sockets {
+        let (rooms, except) = self.target.clone().into_lists();
         Sockets {
             namespace: Arc::clone(&self.origin.namespace),
-            rooms: self.target.rooms.clone(),
-            except: self.target.except.clone(),
+            rooms,
+            except,
             search,
             after,
             limit,

@@ -32,8 +32,9 @@ impl Broadcast {
     /// number of sockets. [`Io::members`] returns pages instead.
     #[must_use]
     pub fn fetch_sockets(&self) -> Vec<RemoteSocket> {
-        let (view, target) = (replica(&self.origin.group).view(), &self.target);
-        let selected = view.targets(&self.origin.namespace, &target.rooms, &target.except);
+        let view = replica(&self.origin.group).view();
+        let (rooms, except) = self.target.clone().into_lists();
+        let selected = view.targets(&self.origin.namespace, &rooms, &except);
         selected
             .into_iter()
             .map(|it| RemoteSocket::of(it, view.is_connected(it)))

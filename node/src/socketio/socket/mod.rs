@@ -342,7 +342,7 @@ impl Socket {
 
     /// Selects the sockets in these rooms, including this socket if it is a member.
     pub fn within(&self, rooms: impl Rooms) -> Broadcast {
-        self.publish(Target::default()).to(rooms)
+        self.publish(Target::to(rooms))
     }
 
     /// Selects every socket of the namespace, except this socket and those in these rooms.
@@ -352,7 +352,7 @@ impl Socket {
 
     /// Selects every socket of the namespace except this one.
     pub fn broadcast(&self) -> Broadcast {
-        self.publish(Target::default()).except(self.id())
+        self.publish(Target::everyone()).except(self.id())
     }
 
     /// Selects the sockets that match a [`Target`], including this socket if it matches.

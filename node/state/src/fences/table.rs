@@ -73,7 +73,32 @@ impl Table {
         visited
     }
 
-    fn set(&mut self, pattern: Pattern<'_>, status: NamespaceStatus) {
+    /// Like [`Self::update`], but a more specific pattern that was closed or opened in its own
+    /// right stays so. An open one lasts only while a prefix around it is closed.
+    pub(super) fn close_or_open(
+        &mut self,
+        outer: Pattern<'_>,
+        change: impl Fn(NamespaceStatus) -> NamespaceStatus,
+    ) -> usize {
+        let before = self.clone();
+        let mut visited = 1;
+        self.set(outer, change(before.get(outer)), true);
+        for (pattern, rule) in before.rules(outer).filter(|(it, _)| *it != outer) {
+            let was_closed = rule.status.is_closed;
+            let is_own = rule.is_suspended || was_closed != before.parent(pattern).is_closed;
+            let mut status = change(rule.status);
+            status.is_closed = match is_own {
+                true => was_closed,
+                false => self.parent(pattern).is_closed,
+            };
+            self.set(pattern, status, is_own);
+            visited += 1;
+        }
+        visited
+    }
+
+    /// With `is_own`, a closed status is a suspension.
+    fn set(&mut self, pattern: Pattern<'_>, status: NamespaceStatus, is_own: bool) {
         let bytes = RULE_BYTES + pattern.text.len() as u64;
         if self.rules_mut(pattern).remove(pattern.text).is_some() {
             self.bytes -= bytes;

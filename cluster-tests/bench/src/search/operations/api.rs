@@ -41,7 +41,7 @@ pub(super) const ALL: &[Op] = &[
     .filling(D::EventRooms),
     Op::new("POST /v1/publish", "whole namespace", |turn| {
         let fields = arguments(turn, "broadcast");
-        let body = format!(r#"{{"namespace":"{}",{fields}}}"#, turn.namespace());
+        let body = within(turn, &format!(r#""all":true,{fields}"#));
         vec![Action::Post("/v1/publish", body).adding(1)]
     })
     .drawn(4, Namespace, &[D::EventBytes, D::RoomSize]),
@@ -90,10 +90,8 @@ pub(super) const ALL: &[Op] = &[
     Op::new("POST /v1/delete-event", "", |turn| {
         let publish = to_team(turn).action;
         let publish = publish.adding(1 + turn.size(D::EventRooms));
-        let notify = turn.number % 2 == 1;
-        let deletion = Action::DeletePublished { notify };
-        let notice = u64::from(notify) * (1 + turn.size(D::EventRooms));
-        vec![publish, deletion.adding(notice)]
+        let notice = 1 + turn.size(D::EventRooms);
+        vec![publish, Action::DeletePublished.adding(notice)]
     })
     .drawn(2, Room, EVENT),
     Op::new("GET /v1/event", "", |turn| {
@@ -218,8 +216,9 @@ fn room_query(turn: &Turn<'_>) -> String {
 fn list(turn: &Turn<'_>, route: &str) -> Vec<Request> {
     let (namespace, limit) = (turn.namespace(), turn.size(D::Page));
     let search = ["", "&search=absent"][turn.number as usize % 2];
+    let all = if route == "sockets" { "&all=true" } else { "" };
     get(format!(
-        "/v1/{route}?namespace={namespace}&limit={limit}{search}"
+        "/v1/{route}?namespace={namespace}&limit={limit}{search}{all}"
     ))
 }
 
@@ -242,6 +241,7 @@ fn follow(turn: &Turn<'_>, options: &str) -> Vec<Request> {
     };
     let mut target = format!("/v1/follow?namespace={}{options}", turn.namespace());
     target.extend(rooms.iter().flat_map(|room| ["&room=", room]));
+    target.extend(rooms.is_empty().then_some("&all=true"));
     vec![Action::Follow(target).into()]
 }
 

@@ -31,9 +31,7 @@ pub(super) enum Action {
     Get(String),
     Post(&'static str, String),
     /// Deletes the event that the previous request has published.
-    DeletePublished {
-        notify: bool,
-    },
+    DeletePublished,
     /// Reads the event that the previous request has published.
     ReadPublished,
     /// Opens an event stream, which stays open.

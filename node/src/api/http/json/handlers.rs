@@ -36,7 +36,6 @@ pub(super) async fn publish(
     body: Body<requests::Publish>,
 ) -> JsonResult<responses::Published> {
     let Object(publish) = body?;
-    publish.rooms.check(operations.is_strict)?;
     respond(operations.publish(publish.try_into()?).await)
 }
 
@@ -50,10 +49,7 @@ pub(super) async fn publish_batch(
     let work = admitted.await.inspect_err(Refusal::count)?;
     let request = Request::from_parts(head, body.into());
     let Object::<requests::PublishBatch>(batch) = Object::from_request(request, &()).await?;
-    let publishes = batch.publishes.into_iter().map(|publish| {
-        let checked = publish.rooms.check(operations.is_strict);
-        checked.and_then(|()| publish.try_into())
-    });
+    let publishes = batch.publishes.into_iter().map(TryInto::try_into);
     let publishes: Vec<Result<_, Refusal>> = publishes.collect();
     let published = operations.publish_batch(publishes, work, messages::http_error_of);
     respond(published.await)
@@ -64,7 +60,6 @@ pub(super) async fn emit_with_ack(
     body: Body<requests::EmitWithAck>,
 ) -> JsonResult<responses::Answers> {
     let Object(emit) = body?;
-    emit.rooms.check(operations.is_strict)?;
     respond(operations.emit_with_ack(emit.try_into()?).await)
 }
 
@@ -81,7 +76,6 @@ pub(super) async fn sockets_join(
     body: Body<requests::SocketsJoin>,
 ) -> JsonResult<responses::Applied> {
     let Object(join) = body?;
-    join.rooms.check(operations.is_strict)?;
     respond(operations.sockets_join(join.into()).await)
 }
 
@@ -90,7 +84,6 @@ pub(super) async fn sockets_leave(
     body: Body<requests::SocketsLeave>,
 ) -> JsonResult<responses::Applied> {
     let Object(leave) = body?;
-    leave.rooms.check(operations.is_strict)?;
     respond(operations.sockets_leave(leave.into()).await)
 }
 
@@ -99,7 +92,6 @@ pub(super) async fn disconnect_sockets(
     body: Body<requests::DisconnectSockets>,
 ) -> JsonResult<responses::Applied> {
     let Object(disconnect) = body?;
-    disconnect.rooms.check(operations.is_strict)?;
     respond(operations.disconnect_sockets(disconnect.into()).await)
 }
 

@@ -9,9 +9,10 @@ use crate::socketio::Refusal;
 pub(super) fn fetch_sockets(given: RawQuery) -> Result<api::FetchSocketsRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::FetchSocketsRequest {
-        namespace: query.text("namespace")?,
+        namespace: query.namespace()?,
         target: Some(api::Target {
             rooms: query.all("room"),
+all: query.flag("all", false)?,
             except: query.all("except"),
         }),
         after: query.text("after")?,
@@ -25,7 +26,7 @@ pub(super) fn fetch_sockets(given: RawQuery) -> Result<api::FetchSocketsRequest,
 pub(super) fn members(given: RawQuery) -> Result<api::MembersRequest, HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::MembersRequest {
-        namespace: query.text("namespace")?,
+        namespace: query.namespace()?,
         room: query.text("room")?,
         after: query.text("after")?,
         limit: query.number("limit")?,
@@ -49,7 +50,7 @@ pub(super) fn revocations(given: RawQuery) -> Result<api::RevocationsRequest, Ht
 pub(super) fn rooms(given: RawQuery) -> Result<(api::RoomsRequest, bool), HttpError> {
     let mut query = Parameters::of(given)?;
     let request = api::RoomsRequest {
-        namespace: query.text("namespace")?,
+        namespace: query.namespace()?,
         after: query.text("after")?,
         limit: query.limit()?,
         search: query.text("search")?,
@@ -70,7 +71,7 @@ pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError>
         (None, None) => None,
     };
     let request = api::HistoryRequest {
-        namespace: query.text("namespace")?,
+        namespace: query.namespace()?,
         room: query.text("room")?,
         from,
         before: query.text("before")?,
@@ -84,7 +85,7 @@ pub(super) fn history(given: RawQuery) -> Result<api::HistoryRequest, HttpError>
 /// Returns the namespace and the offset.
 pub(super) fn event(given: RawQuery) -> Result<(String, String), HttpError> {
     let mut query = Parameters::of(given)?;
-    let request = (query.text("namespace")?, query.text("offset")?);
+    let request = (query.namespace()?, query.text("offset")?);
     query.end()?;
     Ok(request)
 }
@@ -94,8 +95,9 @@ pub(super) fn follow(given: RawQuery, last: &str) -> Result<api::FollowRequest, 
     let mut query = Parameters::of(given)?;
     let after = query.text("after")?;
     let request = api::FollowRequest {
-        namespace: query.text("namespace")?,
+        namespace: query.namespace()?,
         rooms: query.all("room"),
+all: query.flag("all", false)?,
         after: if last.is_empty() {
             after
         } else {

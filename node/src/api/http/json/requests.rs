@@ -12,29 +12,6 @@ use crate::config::parse;
 use crate::socketio::Refusal;
 use crate::spelling::{self, Name, Names};
 
-/// The target rooms. `None` means that the field is absent.
-#[derive(Deserialize, Default)]
-#[serde(from = "Names")]
-pub(super) struct Rooms(Option<Vec<String>>);
-
-impl From<Names> for Rooms {
-    fn from(Names(rooms): Names) -> Self {
-        Self(Some(rooms))
-    }
-}
-
-impl Rooms {
-    /// With `strict`, rejects an empty list, which a caller has probably computed by accident.
-    pub(super) fn check(&self, is_strict: bool) -> Result<(), Refusal> {
-        match is_strict && self.0.as_ref().is_some_and(Vec::is_empty) {
-            true => Err(Refusal::invalid(
-                "rooms is empty; name a room, or omit rooms to select every socket",
-            )),
-            false => Ok(()),
-        }
-    }
-}
-
 /// The delivery class.
 #[derive(Deserialize, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
@@ -50,12 +27,15 @@ enum Class {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct Publish {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    pub(super) rooms: Rooms,
+    rooms: Names,
+    /// Selects every socket of the namespace. Either this or `rooms` is required.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    all: bool,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -103,12 +83,15 @@ pub(super) struct PublishBatch {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct EmitWithAck {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    pub(super) rooms: Rooms,
+    rooms: Names,
+    /// Selects every socket of the namespace. Either this or `rooms` is required.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    all: bool,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -128,7 +111,7 @@ pub(super) struct EmitWithAck {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ServerSideEmit {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::EventName"))]
@@ -147,12 +130,15 @@ pub(super) struct ServerSideEmit {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsJoin {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    pub(super) rooms: Rooms,
+    rooms: Names,
+    /// Selects every socket of the namespace. Either this or `rooms` is required.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    all: bool,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -168,12 +154,15 @@ pub(super) struct SocketsJoin {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SocketsLeave {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    pub(super) rooms: Rooms,
+    rooms: Names,
+    /// Selects every socket of the namespace. Either this or `rooms` is required.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    all: bool,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -185,12 +174,15 @@ pub(super) struct SocketsLeave {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DisconnectSockets {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Target"))]
-    pub(super) rooms: Rooms,
+    rooms: Names,
+    /// Selects every socket of the namespace. Either this or `rooms` is required.
+    #[serde(default, deserialize_with = "spelling::switch")]
+    all: bool,
     #[serde(default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(with = "schemas::Except"))]
     except: Names,
@@ -203,7 +195,7 @@ pub(super) struct DisconnectSockets {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct SetData {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::SocketId"))]
@@ -251,21 +243,18 @@ pub(super) struct LiftRevocation {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeleteEvent {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     #[cfg_attr(test, schemars(with = "schemas::RequestOffset"))]
     offset: String,
-    /// Also publish `roomcast:deleted` to the event's rooms. Both happen, or neither does.
-    #[serde(default, deserialize_with = "spelling::switch")]
-    notify: bool,
 }
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct RenewTokens {
-    #[serde(default, deserialize_with = "spelling::optional")]
+    #[serde(default, deserialize_with = "spelling::given_namespace")]
     #[cfg_attr(test, schemars(with = "schemas::Namespace"))]
     namespace: String,
     /// The user whose clients are asked.
@@ -290,9 +279,8 @@ fn event(
     }))
 }
 
-fn target(Rooms(rooms): Rooms, Names(except): Names) -> Option<api::Target> {
-    let rooms = rooms.unwrap_or_default();
-    Some(api::Target { rooms, except })
+fn target(all: bool, Names(rooms): Names, Names(except): Names) -> Option<api::Target> {
+    Some(api::Target { rooms, except, all })
 }
 
 impl TryFrom<Publish> for api::PublishRequest {
@@ -301,7 +289,7 @@ impl TryFrom<Publish> for api::PublishRequest {
     fn try_from(publish: Publish) -> Result<Self, Refusal> {
         Ok(Self {
             namespace: publish.namespace,
-            target: target(publish.rooms, publish.except),
+            target: target(publish.all, publish.rooms, publish.except),
             event: event(publish.event, publish.args, &publish.attachments)?,
             class: publish.class as i32,
             key: publish.key,
@@ -320,7 +308,7 @@ impl TryFrom<EmitWithAck> for api::EmitWithAckRequest {
     fn try_from(emit: EmitWithAck) -> Result<Self, Refusal> {
         Ok(Self {
             namespace: emit.namespace,
-            target: target(emit.rooms, emit.except),
+            target: target(emit.all, emit.rooms, emit.except),
             event: event(emit.event, emit.args, &emit.attachments)?,
             timeout_ms: emit.timeout_ms.unwrap_or(0),
         })
@@ -353,7 +341,7 @@ impl From<SocketsJoin> for api::SocketsJoinRequest {
     fn from(join: SocketsJoin) -> Self {
         Self {
             namespace: join.namespace,
-            target: target(join.rooms, join.except),
+            target: target(join.all, join.rooms, join.except),
             rooms: join.join.0,
             after: join.after,
         }
@@ -364,7 +352,7 @@ impl From<SocketsLeave> for api::SocketsLeaveRequest {
     fn from(leave: SocketsLeave) -> Self {
         Self {
             namespace: leave.namespace,
-            target: target(leave.rooms, leave.except),
+            target: target(leave.all, leave.rooms, leave.except),
             rooms: leave.leave.0,
         }
     }
@@ -374,7 +362,7 @@ impl From<DisconnectSockets> for api::DisconnectSocketsRequest {
     fn from(disconnect: DisconnectSockets) -> Self {
         Self {
             namespace: disconnect.namespace,
-            target: target(disconnect.rooms, disconnect.except),
+            target: target(disconnect.all, disconnect.rooms, disconnect.except),
             close: disconnect.close,
         }
     }
@@ -420,7 +408,6 @@ impl From<DeleteEvent> for api::DeleteEventRequest {
         Self {
             namespace: delete.namespace,
             offset: delete.offset,
-            notify: delete.notify,
         }
     }
 }
@@ -440,13 +427,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_strict_mode_rejects_an_explicit_empty_list_of_rooms() {
-        let read = |body: &str| serde_json::from_str::<DisconnectSockets>(body);
-        let empty = read(r#"{"rooms":[]}"#).unwrap().rooms;
-        assert!(empty.check(false).is_ok() && empty.check(true).is_err());
-        for body in ["{}", r#"{"except":[]}"#, r#"{"rooms":"a"}"#] {
-            assert!(read(body).unwrap().rooms.check(true).is_ok(), "{body}");
+    fn only_all_selects_the_whole_namespace() {
+        let read = |body: &str| {
+            let request = serde_json::from_str::<DisconnectSockets>(body).unwrap();
+            crate::api::messages::target(api::DisconnectSocketsRequest::from(request).target)
+        };
+        for body in [
+            "{}",
+            r#"{"rooms":[]}"#,
+            r#"{"rooms":null}"#,
+            r#"{"except":"a"}"#,
+            r#"{"all":false}"#,
+            r#"{"all":true,"rooms":"a"}"#,
+        ] {
+            assert!(read(body).is_err(), "{body}");
         }
-        assert!(read(r#"{"rooms":null}"#).is_err());
+        let everyone = crate::Target::everyone();
+        for body in [r#"{"all":true}"#, r#"{"all":true,"rooms":null}"#] {
+            assert_eq!(read(body).unwrap(), everyone);
+        }
+        assert_eq!(read(r#"{"rooms":"a"}"#).unwrap(), crate::Target::to("a"));
+    }
+
+    #[test]
+    fn a_namespace_may_be_absent_but_not_null_or_empty() {
+        let read = |body: &str| serde_json::from_str::<DisconnectSockets>(body);
+        assert!(read("{}").is_ok() && read(r#"{"namespace":"/"}"#).is_ok());
+        assert!(read(r#"{"namespace":null}"#).is_err() && read(r#"{"namespace":""}"#).is_err());
     }
 }

@@ -6,7 +6,6 @@ use roomcast_proto::api::publish_batch_response::outcome::Outcome;
 use serde::Serialize;
 
 use super::text::{Raw, encoded, non_empty, optional, raw};
-use crate::api::http::opt_in::OptIn;
 #[cfg(test)]
 use crate::api::http::tests::schemas;
 use crate::api::operations::RoomSizesPage;
@@ -57,8 +56,9 @@ struct ErrorOf {
     retry_after_ms: Option<u32>,
     /// With the code `overloaded`, `memory_full` means that the namespace has no memory left, so
     /// that another node would reject the request too.
-    #[serde(skip_serializing_if = "OptIn::is_omitted")]
-    reason: OptIn<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
+    reason: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -108,10 +108,8 @@ pub(super) struct Answers {
     #[cfg_attr(test, schemars(with = "Vec<schemas::SocketId>"))]
     missing: Vec<String>,
     /// Those of `missing` that did acknowledge. The node had no memory for their acknowledgements.
-    /// Needs the header `Roomcast-Fields: all`.
-    #[serde(skip_serializing_if = "OptIn::is_omitted")]
-    #[cfg_attr(test, schemars(with = "OptIn<Vec<schemas::SocketId>>"))]
-    omitted: OptIn<Vec<String>>,
+    #[cfg_attr(test, schemars(with = "Vec<schemas::SocketId>"))]
+    omitted: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -200,9 +198,10 @@ struct Room {
     name: String,
     /// The number of members, including disconnected but recoverable ones.
     count: u64,
-    /// The number of retained events. Needs `events=true` and the header `Roomcast-Fields: all`.
-    #[serde(skip_serializing_if = "OptIn::is_omitted")]
-    events: OptIn<u64>,
+    /// The number of retained events. Needs `events=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "u64"))]
+    events: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -305,7 +304,7 @@ impl From<Outcome> for OutcomeOf {
                     code,
                     message,
                     retry_after_ms,
-                    reason: OptIn::optional(reason),
+                    reason,
                 },
             }),
         }
@@ -356,7 +355,7 @@ impl From<api::EmitWithAckResponse> for Answers {
             ok: true,
             answers: given.collect(),
             missing: answers.missing,
-            omitted: OptIn::new(|| answers.omitted),
+            omitted: answers.omitted,
         }
     }
 }
@@ -416,7 +415,7 @@ impl From<api::RoomsResponse> for Rooms {
         let rooms = page.rooms.into_iter().map(|room| Room {
             name: room.name,
             count: room.count,
-            events: OptIn::optional(None),
+            events: None,
         });
         Self {
             ok: true,
@@ -431,7 +430,7 @@ impl From<RoomSizesPage> for Rooms {
         let rooms = page.rooms.into_iter().map(|(name, members, events)| Room {
             name: name.to_string(),
             count: members as u64,
-            events: OptIn::new(|| events as u64),
+            events: Some(events as u64),
         });
         Self {
             ok: true,

@@ -84,7 +84,7 @@ async fn the_document_describes_every_query_parameter_and_no_other() {
     let router = port();
     for (path, method) in routes().await {
         let operation = &document["paths"][&path][method.as_str().to_lowercase()];
-        let parameters = operation["parameters"].as_array().unwrap().iter();
+        let parameters = operation["parameters"].as_array().into_iter().flatten();
         let described: BTreeSet<&str> = parameters
             .map(|it| match it["$ref"].as_str() {
                 Some(reference) => document.pointer(&reference[1..]).unwrap(),

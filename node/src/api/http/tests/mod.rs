@@ -194,7 +194,7 @@ async fn status_has_the_shape_of_the_contract() {
     let groups = [group(0, json!(2)), group(1, Value::Null)];
     let mut expected = json!({
         "node_id": 1, "cluster_id": "c", "version": "0", "zone": null, "ready": false,
-        "reason": "no quorum", "groups": groups, "nodes": [{
+        "feature_level": null, "reason": "no quorum", "groups": groups, "nodes": [{
             "id": 2, "address": "h:1", "up": false, "last_contact_ms": 1200, "error": "refused",
             "votes": true,
         }], "gateways": [{ "id": 9, "address": "g:1", "connected": 4 }], "backends": [{

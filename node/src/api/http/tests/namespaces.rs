@@ -94,8 +94,8 @@ impl Port {
     }
 }
 
-/// `FollowRequest.events = true`.
-const WITH_EVENTS: [u8; 2] = [4 << 3, 1];
+/// `FollowRequest.events` and `FollowRequest.all` are true.
+const WITH_EVENTS: [u8; 4] = [4 << 3, 1, 6 << 3, 1];
 
 /// Any request, with only its first field, which is the namespace.
 fn naming(namespace: &str) -> Vec<u8> {
@@ -124,7 +124,8 @@ async fn text(response: Response) -> String {
 /// A body that the route can parse.
 fn body_for(route: &str, namespace: &str) -> Value {
     let mut body = match route {
-        "publish" | "emit-with-ack" | "server-side-emit" => json!({"event": "e"}),
+        "publish" | "emit-with-ack" => json!({"event": "e", "all": true}),
+        "server-side-emit" => json!({"event": "e"}),
         "sockets-join" => json!({"join": "r"}),
         "sockets-leave" => json!({"leave": "r"}),
         "set-data" => json!({"socket": "s", "data": 1}),
@@ -197,7 +198,7 @@ async fn each_publish_of_a_batch_is_checked_and_no_foreign_gate_is_used() {
     let port = Port::start().await;
     let io = Io::new(Arc::clone(&port.node.cluster), "/".into());
     let full = io.admission().batches.enter("/other", 1 << 30).await;
-    let publishes = ["/other", "/acme", ""].map(|it| body_for("publish", it));
+    let publishes = ["/other", "/acme", "/"].map(|it| body_for("publish", it));
     let (_, done) = port
         .http("acme", "publish-batch", &json!({"publishes": publishes}))
         .await;
@@ -253,7 +254,8 @@ async fn a_closed_namespace_rejects_writes_and_serves_reads_until_it_is_opened()
     let port = Port::start().await;
     let acme = json!({"namespaces": ["/acme"]});
     assert_eq!(port.http("ops", "close-namespaces", &acme).await.0, 200);
-    let publish = |class: &str| json!({"namespace": "/acme", "event": "e", "class": class});
+    let publish =
+        |class: &str| json!({"namespace": "/acme", "all": true, "event": "e", "class": class});
     for class in ["logged", "volatile", "transient"] {
         let (status, body) = port.http("acme", "publish", &publish(class)).await;
         assert_eq!(

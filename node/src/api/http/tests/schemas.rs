@@ -38,10 +38,10 @@ macro_rules! schemas {
 schemas! {
     inline: false,
     Namespace {
-        "description": "The namespace, with its leading slash and at most 256 bytes. Empty means \
+        "description": "The namespace, with its leading slash and at most 256 bytes. Default: \
             `/`.",
         "type": "string",
-        "pattern": r"^(/[^,\x00-\x1f\x7f-\x9f]*)?$",
+        "pattern": r"^/[^,\x00-\x1f\x7f-\x9f]*$",
         "maxLength": limits::NAMESPACE_NAME_BYTES_MAX,
     }
     RoomName {
@@ -102,8 +102,8 @@ schemas! {
     }
 }
 
-/// The sockets in any of these rooms. Default: every socket of the namespace. A socket's own room
-/// is named after its ID.
+/// The sockets in any of these rooms. At least one is required, unless `all` is true. A socket's
+/// own room is named after its ID.
 #[derive(JsonSchema)]
 #[schemars(inline)]
 pub(crate) struct Target(#[schemars(length(max = limits::TARGET_NAMES_MAX))] Vec<RoomName>);

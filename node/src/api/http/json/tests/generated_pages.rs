@@ -51,19 +51,17 @@ fn the_openapi_schemas_match_the_rust_types() {
     check_generated("node/src/api/http/json/openapi.json", "", "\0", &text);
 }
 
-/// Adds the parameters that middleware reads. A stream cannot be forwarded to another node.
+/// Adds the parameter that middleware reads. A stream cannot be forwarded to another node.
 fn add_common_parameters(document: &mut Value) {
-    for (path, methods) in document["paths"].as_object_mut().unwrap() {
-        let node = (!rule(path).is_stream).then_some("node");
+    let reference = json!({ "$ref": "#/components/parameters/node" });
+    let paths = document["paths"].as_object_mut().unwrap().iter_mut();
+    for (_, methods) in paths.filter(|(path, _)| !rule(path).is_stream) {
         for operation in methods.as_object_mut().unwrap().values_mut() {
             let operation = operation.as_object_mut().unwrap();
             let listed = operation.entry("parameters").or_insert(json!([]));
             let listed = listed.as_array_mut().unwrap();
-            for name in ["fields"].into_iter().chain(node) {
-                let reference = json!({ "$ref": format!("#/components/parameters/{name}") });
-                if !listed.contains(&reference) {
-                    listed.push(reference);
-                }
+            if !listed.contains(&reference) {
+                listed.push(reference.clone());
             }
         }
     }
