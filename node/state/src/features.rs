@@ -90,6 +90,12 @@ pub enum Feature {
     RoomSizes,
     /// Acknowledged events leave retention early only if the operator has asked for that.
     FullRetention,
+    /// A full namespace accepts a deletion's notice, and a join's `last` does not count notices.
+    Notices,
+    /// Closing or opening a prefix keeps the more specific patterns within it.
+    Suspensions,
+    /// A retry can state its age, and is rejected if its key may have been forgotten.
+    RetryAges,
 }
 
 impl Feature {
@@ -128,7 +134,7 @@ impl Feature {
             | Self::Moderation
             | Self::StatusTimes
             | Self::RoomSizes => 10,
-            Self::FullRetention => 11,
+            Self::FullRetention | Self::Notices | Self::Suspensions | Self::RetryAges => 11,
         }
     }
 }

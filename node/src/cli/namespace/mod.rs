@@ -22,7 +22,8 @@ enum Command {
     List(list::Args),
     /// Disconnect the clients of namespaces, and reject their connects and writes
     Close(Selection),
-    /// Accept connects and writes in closed namespaces again
+    /// Accept connects and writes in closed namespaces again. A prefix keeps the more specific
+    /// patterns within it
     Open(OpenArgs),
     /// Permanently delete the data of namespaces that are closed or have moved to another cell
     Purge(Selection),

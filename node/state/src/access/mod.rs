@@ -97,14 +97,13 @@ impl AccessControl {
         work: &mut WorkMeter,
     ) -> Result<Patterns<'a>, Refusal> {
         let mut fences = self.fences.clone();
-        let (patterns, units) =
-            fences
-                .apply(change, log.index())
-                .map_err(|conflict| match conflict {
-                    FenceConflict::Malformed => Refusal::Invalid,
-                    FenceConflict::Full => Refusal::Limit,
-                    _ => Refusal::Stale,
-                })?;
+        let (patterns, units) = fences.apply(change, log.index(), log.features()).map_err(
+            |conflict| match conflict {
+                FenceConflict::Malformed => Refusal::Invalid,
+                FenceConflict::Full => Refusal::Limit,
+                _ => Refusal::Stale,
+            },
+        )?;
         work.count(units);
         let is_opened = |name: &Arc<str>| fences.of(name).is_none();
         let is_released = |name: &Arc<str>| fences.of(name) == Some(Fence::Elsewhere);

@@ -49,6 +49,8 @@
 mod patterns;
 mod table;
 
+use std::collections::BTreeSet;
+
 use roomcast_proto::command::ChangeFences;
 use roomcast_proto::command::change_fences::Action;
 
@@ -56,6 +58,7 @@ pub use self::patterns::FENCE_PATTERNS_MAX;
 use self::patterns::Pattern;
 pub(crate) use self::patterns::Patterns;
 use self::table::Table;
+use crate::features::{Feature, Features};
 use crate::format::{wire_enum, wire_struct};
 
 /// The most memory for a group's rules, which is enough for 40,000 short names. A change that would
@@ -192,7 +195,6 @@ pub struct Fences {
 
 wire_enum! { Fence { 0 => Closed, 1 => Leaving, 2 => Arriving, 3 => Elsewhere } }
 wire_enum! { Location { 0 => Here, 1 => Leaving, 2 => Arriving, 3 => Elsewhere } }
-wire_struct! { NamespaceStatus { is_closed, location } }
 wire_struct! { SplitOrigin { epoch, index, restored_at, uncertain_before } }
 wire_struct! { Fences { table, changed_at, settled_at, successor, is_released, origin } }
 
@@ -254,8 +256,8 @@ impl Fences {
     ///
     /// # Errors
     /// If these fences forbid the change.
-    pub fn check(&self, change: &ChangeFences) -> Result<(), FenceConflict> {
-        self.clone().apply(change, 0).map(drop)
+    pub fn check(&self, change: &ChangeFences, features: Features) -> Result<(), FenceConflict> {
+        self.clone().apply(change, 0, features).map(drop)
     }
 
     /// Applies a change in an entry, and returns the selected names and the work done. After an
@@ -264,6 +266,7 @@ impl Fences {
         &mut self,
         change: &'a ChangeFences,
         index: u64,
+        features: Features,
     ) -> Result<(Patterns<'a>, usize), FenceConflict> {
         let action = change.action();
         let patterns = match action {
@@ -278,6 +281,8 @@ impl Fences {
         let patterns = patterns.ok_or(FenceConflict::Malformed)?;
         self.advance_split(change, index)?;
         let (bytes_max, mut work) = (FENCE_BYTES_MAX.max(self.bytes()), 0);
+        let keeps_specific = features.has(Feature::Suspensions)
+            && matches!(action, Action::Close | Action::Open | Action::ForceOpen);
         for &pattern in &patterns.0 {
             let is_in_transit = self.statuses(pattern).any(NamespaceStatus::is_in_transit);
             match action {
@@ -290,7 +295,16 @@ impl Fences {
                 Action::ForceOpen if is_in_transit => self.settled_at = index,
                 _ => {}
             }
-            work += self.table.update(pattern, |it| it.after(action));
+            if !keeps_specific {
+                work += self.table.update(pattern, |it| it.after(action));
+            }
+        }
+        if keeps_specific {
+            // A pattern within another one of the change is named in its own right.
+            for pattern in BTreeSet::from_iter(change.namespaces.iter().map(|it| Pattern::new(it)))
+            {
+                work += self.table.close_or_open(pattern, |it| it.after(action));
+            }
         }
         self.changed_at = index;
         match self.bytes() <= bytes_max {

@@ -7,7 +7,7 @@ use prost::Message;
 use roomcast_proto::command::Command;
 use roomcast_state::queries::{FenceStatus, Query};
 use roomcast_state::thin::{LocalState, Page, Router};
-use roomcast_state::{Effect, Feature, Fence, GroupState, OpResult, Verdict};
+use roomcast_state::{Effect, FEATURE_LEVEL, Fence, GroupState, OpResult, Verdict};
 use roomcast_types::ids::Position;
 
 use crate::script;
@@ -41,7 +41,7 @@ impl Cell {
     }
 
     fn start(mut state: GroupState, epoch: u64) -> Self {
-        let line = format!("found epoch={epoch} level={}", Feature::Fences.level());
+        let line = format!("found epoch={epoch} level={FEATURE_LEVEL}");
         let command = script::command(&line, &[]).expect("a command");
         let index = state.position().index + 1;
         state

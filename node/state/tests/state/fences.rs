@@ -227,7 +227,7 @@ fn a_purge_removes_everything_in_slices_and_leaves_a_gap() {
         }
         let before = size(&cell);
         assert_eq!(
-            cell.ops(&["fence open /a", "fence force /*"]),
+            cell.ops(&["fence open /a", "fence force /* /a"]),
             [STALE, STALE]
         );
         assert!(before - size(&cell) <= 2_048);

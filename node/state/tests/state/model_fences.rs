@@ -47,6 +47,8 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Debug, Clone, Copy, Default)]
 struct Status {
     is_closed: bool,
+    /// Whether `is_closed` was set for this pattern, rather than for a prefix around it.
+    is_own: bool,
     /// `None` if the namespace is here.
     location: Option<Fence>,
 }
@@ -69,6 +71,27 @@ struct Model {
 }
 
 impl Model {
+    /// Whether the longest prefix around a pattern is closed.
+    fn is_parent_closed(&self, name: &str) -> bool {
+        let around = TEXTS.iter().filter(|it| **it != name && covers(it, name));
+        let parent = around.max_by_key(|it| it.len());
+        parent.is_some_and(|it| self.names[it].is_closed)
+    }
+
+    /// `TEXTS` lists each prefix before the patterns within it.
+    fn close_or_open(&mut self, patterns: &[&str], is_closed: bool) {
+        for name in TEXTS {
+            let is_parent_closed = self.is_parent_closed(name);
+            let status = self.names.get_mut(name).expect("a text");
+            if patterns.contains(name) {
+                (status.is_closed, status.is_own) = (is_closed, true);
+            } else if !status.is_own {
+                status.is_closed = is_parent_closed;
+            }
+            status.is_own &= status.is_closed || is_parent_closed;
+        }
+    }
+
     fn relocate(&mut self, from: Fence, to: Option<Fence>) {
         let moved = self
             .names
@@ -159,8 +182,7 @@ impl Cells {
         }
         for (name, status) in model.names.iter_mut().filter(|it| is_selected(it.0)) {
             match action {
-                "close" | "open" => status.is_closed = action == "close",
-                "force" => *status = Status::default(),
+                "force" => status.location = None,
                 "begin" => status.location = status.location.or(Some(Fence::Leaving)),
                 "purge" if status.fence().is_some() => {
                     assert!(cell.state.namespace_counts().all(|it| *it.name != **name));
@@ -172,6 +194,7 @@ impl Cells {
             }
         }
         match action {
+            "close" | "open" | "force" => return model.close_or_open(patterns, action == "close"),
             "begin" => model.successor = None,
             "abandon" => model.relocate(Fence::Leaving, None),
             _ => return,
@@ -191,6 +214,13 @@ impl Cells {
                 Some(Fence::Leaving) => Fence::Arriving,
                 _ => Fence::Elsewhere,
             });
+            status.is_closed &= status.location == Some(Fence::Arriving);
+        }
+        for name in TEXTS {
+            let is_parent_closed = new.is_parent_closed(name);
+            let status = new.names.get_mut(name).expect("a text");
+            status.is_own =
+                status.is_own && status.is_closed || status.is_closed != is_parent_closed;
         }
         let cell = cell.split_off(7 + self.all.len() as u64);
         for held in cell.state.namespace_counts() {
@@ -277,6 +307,19 @@ impl Cells {
     }
 }
 
+#[test]
+fn a_suspended_customer_stays_closed_after_its_prefix_is_closed_and_opened() {
+    let mut cell = Cell::new("");
+    cell.done(&[
+        "fence close /org-a",
+        "fence close /org-*",
+        "fence close /org-b",
+    ]);
+    cell.done(&["fence open /org-*"]);
+    let fences = ["/org-a", "/org-b", "/org-c"].map(|name| cell.fence(name));
+    assert_eq!(fences, [Some(Fence::Closed), Some(Fence::Closed), None]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
@@ -291,7 +334,7 @@ proptest! {
         }
         (0..TEXTS.len()).for_each(|number| cells.use_namespace(number));
         for (cell, _) in &mut cells.all {
-            cell.done(&["fence force /*"]);
+            cell.done(&[format!("fence force {}", TEXTS.join(" "))]);
             prop_assert_eq!(cell.state.fences().bytes(), 0);
         }
     }
