@@ -26,6 +26,7 @@ const RETRY = ["unavailable", "unknown_outcome", "overloaded", "rate_limited", "
 
 const wanted = new URLSearchParams(location.search);
 const namespace = wanted.get("namespace") ?? "/";
+const DELETED = "roomcast:deleted";
 const WHISPER = /^@(\S+)\s+(.+)$/;
 // Names this window among all senders; the line's number in a room shows the readers every gap.
 const sender = Math.random().toString(36).slice(2, 10);
@@ -46,6 +47,9 @@ const rooms = new Map();
 // Lines of this window in each room so far; kept when a room is left: numbers never start again.
 const sentIn = new Map();
 let keys = 0;
+// The lines that are missing from the senders' numbers, and the deleted ones that a replay skipped.
+let gaps = 0;
+let skipped = 0;
 const queue = [];
 const totals = { events: 0, replayed: 0, offset: "", lost: 0, doubled: 0, disordered: 0 };
 
@@ -89,6 +93,7 @@ function connect() {
   socket.on("disconnect", onDisconnect);
   socket.on("connect_error", onConnectError);
   socket.on("chat", onChat);
+  socket.on(DELETED, onDeleted);
   socket.on("whisper", ({ from, text }) => view.note(rooms.get(current), "good", `${from}: ${text}`));
 }
 
@@ -157,6 +162,7 @@ async function enter(room, recovered) {
 // Fills a room in which this session is new: the last lines at the first join; after a session was
 // lost, everything since the last line seen. Lines that come in meanwhile are held and follow.
 async function readHistory(room) {
+  room.check = checker();
   let where = room.offset ? { after: room.offset } : { last: HISTORY_AT_JOIN };
   for (let more = true; more;) {
     const page = await insist("history", room.name, where);
@@ -166,6 +172,7 @@ async function readHistory(room) {
       view.note(room, "bad", "Some lines are older than what is kept");
     for (const event of page.events) {
       if (event.event === "chat") take(room, event.args[0], event.offset, "history");
+      if (event.event === DELETED) onDeleted(event.args[0]);
     }
     more = page.more && Boolean(where.after);
     where = { after: page.offset };
@@ -233,10 +240,35 @@ function onChat(body, ...rest) {
   take(room, body, offset, replayed ? "replayed" : "live");
 }
 
-// One line into its room, once; how it came is one of live, replayed, history.
+// A moderator has deleted a line. The notice does not name the line's room.
+function onDeleted({ offset, former_offsets = [] }) {
+  const isDeleted = (at) => at === offset || former_offsets.includes(at);
+  let wasShown = false;
+  for (const room of rooms.values()) {
+    room.held &&= room.held.filter(([, at]) => !isDeleted(at));
+    const index = room.lines.findIndex((line) => isDeleted(line.offset));
+    if (index < 0) continue;
+    wasShown = true;
+    room.lines.splice(index, 1);
+    if (room.name === current) view.open(room);
+  }
+  // A replay skips a deleted line, which leaves a gap in its sender's numbers.
+  if (!wasShown && homecoming?.recovered) skipped += 1;
+  countLost(0);
+}
+
+function countLost(count) {
+  gaps += count;
+  totals.lost = Math.max(0, gaps - skipped);
+  view.totals(totals);
+}
+
+// One line into its room, once; how it came is one of live, replayed, history. History omits
+// deleted lines, so its numbers prove nothing; its pages report their own losses.
 function take(room, body, offset, how) {
-  const fault = room.check(body, room.seen.has(offset));
-  if (fault) totals[fault.kind] += fault.count;
+  const fault = how === "history" ? null : room.check(body, room.seen.has(offset));
+  if (fault?.kind === "lost") countLost(fault.count);
+  else if (fault) totals[fault.kind] += fault.count;
   view.totals(totals);
   if (room.seen.has(offset)) return;
   room.seen.add(offset);

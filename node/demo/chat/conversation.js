@@ -8,7 +8,7 @@ import { explain } from "./view.js";
  * @import {Chat, Events} from "./app.js"
  * @import {Profile} from "./login.js"
  * @typedef {RoomEvent<Events, Profile>} ChatEvent
- * @typedef {Pick<ChatEvent, "at" | "origin" | "sender"> & {text: string}} Message
+ * @typedef {Pick<ChatEvent, "id" | "at" | "origin" | "sender"> & {text: string}} Message
  */
 
 const PAGE_SIZE = 30;
@@ -16,8 +16,8 @@ const TEXT_LENGTH_MAX = 2000;
 export const TYPING_MS = 4000;
 
 /** Any client can publish to a room, so other events and malformed ones are skipped. @param {ChatEvent} event @returns {Message[]} */
-const toMessages = ({ name, data, at, origin, sender }) =>
-  name === "chat" && typeof data?.text === "string" ? [{ at, origin, sender, text: data.text.slice(0, TEXT_LENGTH_MAX) }] : [];
+const toMessages = ({ id, name, data, at, origin, sender }) =>
+  name === "chat" && typeof data?.text === "string" ? [{ id, at, origin, sender, text: data.text.slice(0, TEXT_LENGTH_MAX) }] : [];
 
 export class Conversation {
   /** @type {Message[]} Oldest first. */
@@ -66,14 +66,15 @@ export class Conversation {
     // The option `last` would make the subscription fail in a room without the permission `history`.
     this.#subscription = this.#chat.client.subscribe(this.name, {
       onEvent: (event) => toMessages(event).forEach((message) => this.#append(message)),
+      onDelete: ({ id }) => this.#update({ messages: this.messages.filter((message) => message.id !== id) }),
       onSignal: ({ name, sender }) => name === "typing" && this.#setTyping(sender?.identity, true),
       onGap: () => this.#update({ incomplete: true }),
       onError,
     });
     // The messages of an ended subscription stay until the history can replace them.
-    const staleCount = this.messages.length;
+    const stale = new Set(this.messages);
     const reload = () => {
-      this.#update({ messages: this.messages.slice(staleCount), hasOlder: true, incomplete: false });
+      this.#update({ messages: this.messages.filter((message) => !stale.has(message)), hasOlder: true, incomplete: false });
       this.loadOlder();
     };
     this.#subscription.ready.then(reload, () => {});
