@@ -191,7 +191,7 @@ async fn dial(
         namespace: namespace.to_owned(),
         after: after.to_owned(),
         lifecycle: true,
-all: true,
+        all: true,
         ..FollowRequest::default()
     });
     if let Some(token) = token {

@@ -66,8 +66,8 @@ pub use compat::*;
 pub use config::ServeConfig;
 pub use roomcast_engine::{Forbidden, Handshake};
 pub use socketio::{
-    Ack, ActiveRevocation, Admission, Answer, Answers, Binary, Broadcast, Call, Code, Connect,
-    ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions, Followed, Io,
-    Joined, Namespace, Namespaces, Operation, OperationError, Recovery, Refusal, Rejection,
-    RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Audience, Target, What, from_fn,
+    Ack, ActiveRevocation, Admission, Answer, Answers, Audience, Binary, Broadcast, Call, Code,
+    Connect, ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions,
+    Followed, Io, Joined, Namespace, Namespaces, Operation, OperationError, Recovery, Refusal,
+    Rejection, RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Target, What, from_fn,
 };

@@ -67,6 +67,7 @@ fn event(op: Op) -> Option<Op> {
             key: None,
             after_keys: Vec::new(),
             deletes: None,
+            age_ms: 0,
             rooms: distinct(publish.rooms),
             except: distinct(publish.except),
             ..publish

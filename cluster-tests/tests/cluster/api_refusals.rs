@@ -171,7 +171,8 @@ fn at_the_gate() -> Vec<Row> {
 fn in_the_body() -> Vec<Row> {
     let publish = |body: &str| post("POST /v1/publish", body);
     let publishes = json!({ "publishes": vec![json!({ "event": "e" }); 1_001] }).to_string();
-    let long = json!({ "all": true, "event": "e", "args": ["x".repeat(EVENT_BYTES_MAX)] }).to_string();
+    let long =
+        json!({ "all": true, "event": "e", "args": ["x".repeat(EVENT_BYTES_MAX)] }).to_string();
     let bad = |request, words| row(request, 400, "invalid", words);
     vec![
         bad(publish(""), "EOF"),
@@ -189,15 +190,18 @@ fn in_the_body() -> Vec<Row> {
             "duplicate field `event`",
         ),
         bad(publish(r#"{"event":true}"#), "a string or a number"),
-        bad(
-            publish(r#"{"event":"e","rooms":null}"#),
-            "names no room",
-        ),
+        bad(publish(r#"{"event":"e","rooms":null}"#), "names no room"),
         bad(publish(r#"{"event":"e","rooms":[]}"#), "names no room"),
         bad(publish(r#"{"event":"e"}"#), "names no room"),
         bad(publish(r#"{"event":"e","rooms":"r","all":true}"#), "both"),
-        bad(publish(r#"{"event":"e","namespace":null}"#), "null or empty"),
-        bad(publish(r#"{"all":true,"event":"e","args":{"a":1}}"#), "args"),
+        bad(
+            publish(r#"{"event":"e","namespace":null}"#),
+            "null or empty",
+        ),
+        bad(
+            publish(r#"{"all":true,"event":"e","args":{"a":1}}"#),
+            "args",
+        ),
         bad(
             publish(r#"{"event":"e","class":"loud"}"#),
             "unknown variant `loud`",
@@ -215,7 +219,10 @@ fn in_the_body() -> Vec<Row> {
             post("POST /v1/set-data", r#"{"socket":"x","data":1}"#),
             "socket",
         ),
-        bad(post("POST /v1/sockets-join", r#"{"all":true,"join":[""]}"#), "room"),
+        bad(
+            post("POST /v1/sockets-join", r#"{"all":true,"join":[""]}"#),
+            "room",
+        ),
         bad(
             post("POST /v1/emit-with-ack", r#"{"event":"e","timeout_ms":-1}"#),
             "invalid value",

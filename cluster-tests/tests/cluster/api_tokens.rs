@@ -67,9 +67,14 @@ async fn ask(api: SocketAddr, line: &str, token: &str, body: &str) -> (u16, Stri
 }
 
 async fn publish(api: SocketAddr, token: &str) -> u16 {
-    ask(api, "POST /v1/publish", token, r#"{"all":true,"event":"e"}"#)
-        .await
-        .0
+    ask(
+        api,
+        "POST /v1/publish",
+        token,
+        r#"{"all":true,"event":"e"}"#,
+    )
+    .await
+    .0
 }
 
 /// Serves `/app` until the stream ends. Returns once the node has welcomed the backend.
@@ -85,7 +90,7 @@ async fn serve(
         name: "app".to_owned(),
         namespaces: vec![Registration {
             namespace: "/app".to_owned(),
-open: true,
+            open: true,
             ..Registration::default()
         }],
         window: 0,

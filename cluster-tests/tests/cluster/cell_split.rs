@@ -76,7 +76,7 @@ impl Consumer {
             namespace: MOVING.to_owned(),
             after: self.after.clone(),
             events: true,
-all: true,
+            all: true,
             ..FollowRequest::default()
         };
         client.follow(request).await.unwrap().into_inner()

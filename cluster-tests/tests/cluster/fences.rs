@@ -108,7 +108,8 @@ async fn expect_closed(node: NodeAddrs, namespace: &str) {
         )
     };
     eventually(SOON, POLL, attempt).await;
-    let volatile = json!({ "namespace": namespace, "all": true, "event": "late", "class": "volatile" });
+    let volatile =
+        json!({ "namespace": namespace, "all": true, "event": "late", "class": "volatile" });
     let (_, response) = post(node, "/v1/publish", volatile).await;
     assert_eq!(response["error"]["code"], CLOSED, "{response}");
     let mut wire = Wire::connect(node.client, "").await.unwrap();

@@ -40,10 +40,12 @@ async fn check_http_errors(api: SocketAddr) {
         // A new measurement of the groups can make room for a few more events.
         for number in 0..10 {
             let rooms = new_rooms(pointer, number);
-            let one = json!({ "namespace": "/flood", "rooms": rooms, "event": "e" });
+            let one =
+                json!({ "namespace": "/flood", "rooms": rooms, "event": "e", "key": rooms[0] });
+            let small = json!({ "namespace": "/flood", "rooms": "0:0", "event": "e" });
             let body = match path {
                 "/v1/publish" => one.to_string(),
-                _ => json!({ "publishes": [one] }).to_string(),
+                _ => json!({ "publishes": [one, small] }).to_string(),
             };
             let response = http::post(api, path, &body).await.unwrap();
             let body: Value = serde_json::from_str(&response.body).unwrap();
@@ -51,6 +53,9 @@ async fn check_http_errors(api: SocketAddr) {
                 continue;
             };
             errors += 1;
+            // The small event would fit, but must not overtake the retry.
+            let successor = body.pointer("/outcomes/1");
+            assert!(successor.is_none_or(|it| it["error"] == *error), "{body}");
             assert_eq!(error["code"], "overloaded");
             assert_eq!(error["retry_after_ms"], 5000);
             assert_eq!(error["reason"], "memory_full");

@@ -261,7 +261,15 @@ impl Executor {
         let acks = self.to(request.target)?.timeout(timeout);
         let acks = acks.collect_acks(json, attachments);
         let io = self.io(String::new())?;
-        let outcome = acks.map(move |acks| convert::answered(acks.map_err(|it| io.refusal(it))));
+        // A backend with channels is a Socket.IO server, whose broadcasts await only connected
+        // sockets, and fail if any is missing.
+        let lists_away = self.backend.channels.is_none();
+        let outcome = acks.map(move |acks| {
+            convert::answered(match acks {
+                Ok(acks) if lists_away => Ok(acks.with_away_missing()),
+                acks => acks.map_err(|error| io.refusal(error)),
+            })
+        });
         Ok(Started::AwaitingAcks(outcome.boxed()))
     }
 

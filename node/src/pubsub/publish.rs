@@ -44,7 +44,10 @@ impl Pubsub {
     }
 
     async fn publish_near_limit(&self, socket: &Socket, publish: Publish, ack: Option<Ack>) {
-        let admitted = self.floods.admit_rooms(socket, publish.target.rooms.names()).await;
+        let admitted = self
+            .floods
+            .admit_rooms(socket, publish.target.rooms.names())
+            .await;
         let grants = self.grants(socket);
         match checks::check_publish(grants.as_deref(), socket, &publish).and(admitted) {
             Ok(pending) => send(socket, publish, ack, pending),

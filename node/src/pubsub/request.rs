@@ -215,7 +215,10 @@ impl Publish {
         let event_json = args::check_event(&args::join(&event.args[1..]), EVENT_DEPTH_MAX)
             .map_err(|error| Refusal::invalid(format!("the event {named:?}: {error}")))?;
         Ok(Self {
-            target: Target { rooms: Audience::Rooms(rooms), except },
+            target: Target {
+                rooms: Audience::Rooms(rooms),
+                except,
+            },
             key: target.key,
             after_keys: target.after_keys.0,
             class: match target.volatile {

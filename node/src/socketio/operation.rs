@@ -107,6 +107,14 @@ impl Operation {
         self
     }
 
+    /// Makes a publish a retry whose first attempt was this long ago. 0 means no retry.
+    pub(crate) fn aged(mut self, age_ms: u32) -> Self {
+        if let Ok(Kind::Publish(publish)) = &mut self.kind {
+            publish.age_ms = age_ms;
+        }
+        self
+    }
+
     /// Makes a publish the notice of an event's deletion.
     pub(super) fn deleting(mut self, offset: command::Offset) -> Self {
         if let Ok(Kind::Publish(publish)) = &mut self.kind {
@@ -152,13 +160,15 @@ impl Operation {
         self.decide().map(|(result, _)| result)
     }
 
-    /// Like `start`, but a full state is the outer error. [`OperationError`] does not distinguish
-    /// that from a busy node.
+    /// Like `start`, but a full state, a missing predecessor and an expired key are the outer
+    /// error. [`OperationError`] does not distinguish them from other failures.
     pub(crate) fn start_checking_memory(
         self,
     ) -> impl Future<Output = Result<OperationResult, Refusal>> + use<> {
         self.decide().map(|(result, by)| match by {
             DecidedBy::Memory => Err(Refusal::memory_full()),
+            DecidedBy::Order => Err(Refusal::out_of_order()),
+            DecidedBy::Age => Err(Refusal::key_expired()),
             _ => Ok(result),
         })
     }
@@ -265,6 +275,7 @@ pub(super) fn refusal(group: &Group, error: OperationError, by: DecidedBy) -> Re
         DecidedBy::Memory => return Refusal::memory_full(),
         DecidedBy::Revocation => return Refusal::token_revoked(),
         DecidedBy::Order => return Refusal::out_of_order(),
+        DecidedBy::Age => return Refusal::key_expired(),
         DecidedBy::Log | DecidedBy::Node => Refusal::from(error),
     };
     match (error, group.trouble()) {

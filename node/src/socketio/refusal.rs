@@ -152,6 +152,12 @@ impl Refusal {
         Self::new(Code::Other("out_of_order"), message)
     }
 
+    pub(crate) fn key_expired() -> Self {
+        let message = "the retry was not applied, because the cluster may have forgotten its key; \
+            look for the event in the history, and raise keys_max or key_window";
+        Self::new(Code::Other("key_expired"), message)
+    }
+
     /// Whether a retry must go to another cell.
     pub(crate) fn needs_other_cell(&self) -> bool {
         [Fence::Leaving, Fence::Elsewhere]

@@ -215,6 +215,7 @@ fn result_of(result: effects::OpResult) -> OpResult {
             effects::Refusal::TooLarge => Refusal::TooLarge,
             effects::Refusal::Invalid
             | effects::Refusal::Fenced(_)
+            | effects::Refusal::KeyExpired
             | effects::Refusal::OutOfOrder => Refusal::Invalid,
             effects::Refusal::NamespacesFull => Refusal::NamespacesFull,
             effects::Refusal::SubscribersFull => Refusal::SubscribersFull,

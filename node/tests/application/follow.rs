@@ -10,8 +10,8 @@ use roomcast::config::Sources;
 use roomcast::ids::SocketId;
 use roomcast::state::{LifecycleKind, LifecycleRecord};
 use roomcast::{
-    Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError, ServeConfig,
-    Server, Socket, What,
+    Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError,
+    ServeConfig, Server, Socket, What,
 };
 use roomcast_proto::offset::Offset;
 use serde_json::json;

@@ -133,7 +133,7 @@ async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
         name: "barkeeper".to_owned(),
         namespaces: vec![Registration {
             namespace: "/club".to_owned(),
-open: true,
+            open: true,
             ..Registration::default()
         }],
         window: 0,
@@ -180,7 +180,7 @@ async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
     let registration = |name: &str| Registration {
         namespace: name.to_owned(),
         events: vec!["mine".to_owned()],
-open: true,
+        open: true,
         ..Registration::default()
     };
     let hello = Hello {

@@ -125,7 +125,10 @@ async fn an_empty_list_of_rooms_selects_no_socket() {
     let io = socket.io();
     let nobody = || io.to(Vec::<String>::new());
     let offset = nobody().emit("secret", ()).await.unwrap();
-    assert!(!io.delete_event(offset).await.unwrap(), "no event is stored");
+    assert!(
+        !io.delete_event(offset).await.unwrap(),
+        "no event is stored"
+    );
     nobody().transient().emit("secret", ()).unwrap();
     let acks = nobody().emit_with_ack("secret", ()).await.unwrap();
     assert!(acks.missing.is_empty());

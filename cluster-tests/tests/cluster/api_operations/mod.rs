@@ -233,7 +233,7 @@ async fn follow(api: SocketAddr, after: &str, count: usize) -> (Vec<String>, Str
         after: after.to_owned(),
         events: true,
         lifecycle: true,
-all: true,
+        all: true,
         ..api::FollowRequest::default()
     };
     let mut stream = client.follow(request).await.unwrap().into_inner();
@@ -252,7 +252,8 @@ all: true,
 /// Follows over HTTP, and returns the names and kinds of the events.
 async fn follow_http(api: SocketAddr, last: &str, until: &str) -> String {
     let mut stream = TcpStream::connect(api).await.unwrap();
-    let head = format!("GET /v1/follow?all=true HTTP/1.1\r\nHost: {api}\r\nLast-Event-ID: {last}\r\n\r\n");
+    let head =
+        format!("GET /v1/follow?all=true HTTP/1.1\r\nHost: {api}\r\nLast-Event-ID: {last}\r\n\r\n");
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut text = String::new();
     while !text.contains(until) {

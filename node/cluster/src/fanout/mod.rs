@@ -421,6 +421,7 @@ impl<S: SocketHooks> Fanout<S> {
             return;
         };
         if self.pending.incarnation() == request.incarnation {
+            self.requests.note_away(request.number, recipients.away());
             self.requests.expect(request.number, &recipients.to_vec());
         }
         self.recent_requests.note(event, recipients);

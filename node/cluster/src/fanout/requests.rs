@@ -46,6 +46,18 @@ pub struct CollectedAcks<Recipient = SocketId, Ack = AckArguments> {
     pub missing: Vec<Recipient>,
     /// Those of `missing` whose acknowledgement did not fit into memory, sorted.
     pub omitted: Vec<Recipient>,
+    /// The sessions that were selected but had no connection, sorted. They are not in `missing`.
+    pub away: Vec<Recipient>,
+}
+
+impl<Recipient: Ord, Ack> CollectedAcks<Recipient, Ack> {
+    /// Counts the away sessions as missing, because the event is not replayed to them.
+    #[must_use]
+    pub fn with_away_missing(mut self) -> Self {
+        self.missing.append(&mut self.away);
+        self.missing.sort();
+        self
+    }
 }
 
 /// This node's open requests. By default, the recipients are sockets.
@@ -65,6 +77,7 @@ struct Open<Recipient, Ack> {
     /// The acknowledgements so far. Until the recipients are known, any sender is accepted.
     /// `None` stands for an omitted one.
     answers: BTreeMap<Recipient, Option<Ack>>,
+    away: Vec<Recipient>,
     account: Option<AckAccount>,
     done: Option<oneshot::Sender<()>>,
 }
@@ -93,6 +106,7 @@ impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
         let open = Open {
             missing: None,
             answers: BTreeMap::new(),
+            away: Vec::new(),
             account,
             done: Some(done),
         };
@@ -101,6 +115,13 @@ impl<Recipient: Copy + Ord, Ack> Requests<Recipient, Ack> {
             number,
             done: receiver,
             registry: self,
+        }
+    }
+
+    /// Records the selected sessions that cannot acknowledge. Call it before [`Self::expect`].
+    pub(crate) fn note_away(&self, number: u64, away: Vec<Recipient>) {
+        if let Some(open) = self.open.lock().get_mut(&number) {
+            open.away = away;
         }
     }
 
@@ -182,6 +203,7 @@ impl<Recipient: Copy + Ord, Ack> Request<'_, Recipient, Ack> {
             answers,
             missing: missing.into_iter().collect(),
             omitted,
+            away: open.away,
         })
     }
 }

@@ -341,7 +341,9 @@ impl Group {
         completion: Completion,
         is_ordered: bool,
     ) {
-        let is_rejected = matches!(kind, Kind::Publish(_)) && self.refuses_new_events();
+        // A moderator can still delete events while the disks are nearly full.
+        let is_new_event = matches!(&kind, Kind::Publish(it) if it.deletes.is_none());
+        let is_rejected = is_new_event && self.refuses_new_events();
         if !self.holds_lease() || is_rejected {
             completion.fail(OperationError::Unavailable);
             return;

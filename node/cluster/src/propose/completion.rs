@@ -39,6 +39,8 @@ pub enum DecidedBy {
     Revocation,
     /// Apply, which has rejected a publish because one of its predecessors is missing.
     Order,
+    /// Apply, which has rejected a retry because its key may have been forgotten.
+    Age,
     /// This node, which has rejected the operation or has stopped waiting for it.
     Node,
 }

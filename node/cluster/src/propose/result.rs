@@ -85,6 +85,7 @@ impl DecidedBy {
             OpResult::Refused(Refusal::Overloaded) => Self::Memory,
             OpResult::Refused(Refusal::TokenRevoked) => Self::Revocation,
             OpResult::Refused(Refusal::OutOfOrder) => Self::Order,
+            OpResult::Refused(Refusal::KeyExpired) => Self::Age,
             _ => Self::Log,
         }
     }
@@ -127,6 +128,7 @@ fn error_of(refusal: Refusal) -> OperationError {
         Refusal::TooLarge => OperationError::TooLarge,
         Refusal::Limit
         | Refusal::Invalid
+        | Refusal::KeyExpired
         | Refusal::NamespacesFull
         | Refusal::SubscribersFull
         | Refusal::TokenRevoked

@@ -75,7 +75,8 @@ pub(crate) fn refusal_status(refusal: &Refusal) -> Status {
         Code::Unavailable => Grpc::Unavailable,
         // gRPC defines this status as "may have completed".
         Code::UnknownOutcome | Code::Timeout => Grpc::DeadlineExceeded,
-        Code::KeyReused | Code::Other("namespace_closed" | "namespace_moving" | "conflict") => {
+        Code::KeyReused
+        | Code::Other("namespace_closed" | "namespace_moving" | "conflict" | "key_expired") => {
             Grpc::FailedPrecondition
         }
         Code::Internal => Grpc::Internal,
@@ -102,7 +103,9 @@ pub(crate) fn http_status(code: Code) -> StatusCode {
         Code::Invalid => StatusCode::BAD_REQUEST,
         Code::Forbidden => StatusCode::FORBIDDEN,
         Code::UnknownEvent | Code::Other("not_found") => StatusCode::NOT_FOUND,
-        Code::KeyReused | Code::Other("namespace_closed" | "conflict") => StatusCode::CONFLICT,
+        Code::KeyReused | Code::Other("namespace_closed" | "conflict" | "key_expired") => {
+            StatusCode::CONFLICT
+        }
         Code::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         Code::Overloaded | Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
         Code::UnknownOutcome | Code::Timeout => StatusCode::GATEWAY_TIMEOUT,

@@ -126,7 +126,7 @@ fn out_of_range_names_and_numbers_are_rejected_with_the_field_name() {
         target(Some(api::Target {
             rooms: rooms.to_vec(),
             except: except.to_vec(),
-all: false,
+            all: false,
         }))
         .map_err(|refusal| refusal.message.into_owned())
     };

@@ -8,7 +8,7 @@ use crate::api::messages;
 use crate::socketio::Refusal;
 
 impl Operations {
-    /// Removes an event from history and replay. Fails with `not_found` if it is not retained.
+    /// Deletes an event and notifies its rooms. Fails with `not_found` if it is not retained.
     pub(crate) async fn delete_event(
         &self,
         request: DeleteEventRequest,
@@ -16,8 +16,9 @@ impl Operations {
         let io = self.io(request.namespace)?;
         let offset = messages::event_offset("offset", &request.offset)?;
         check_feature(&io, Feature::Moderation)?;
-        let is_deleted = io.delete_with_notice(offset).await?;
-        is_deleted
+        let deleted = io.delete_event(offset).await;
+        deleted
+            .map_err(|error| io.refusal(error))?
             .then_some(DeleteEventResponse {})
             .ok_or_else(messages::no_such_event)
     }

@@ -26,7 +26,7 @@ impl Operations {
         let broadcast = io.publish(target).timeout(timeout);
         let acks = broadcast.collect_acks(event.json, event.attachments);
         match acks.await {
-            Ok(answers) => Ok(messages::answers(answers)),
+            Ok(answers) => Ok(messages::answers(answers.with_away_missing())),
             Err(error) => Err(to_refusal(&io, error, INVALID)),
         }
     }

@@ -1,5 +1,6 @@
 //! The application operations that HTTP and gRPC share.
 //!
+//! - `batch_order`: stops a batch at a temporary failure.
 //! - `delete`: deletes an event.
 //! - `emit`: emits with acknowledgement, and server-side emits.
 //! - `fences`: closes, opens and purges namespaces, and splits a cell.
@@ -12,6 +13,7 @@
 //! Each operation takes and returns protobuf messages. The HTTP routes convert JSON to and from
 //! them.
 
+mod batch_order;
 mod delete;
 mod emit;
 mod fences;

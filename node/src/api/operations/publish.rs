@@ -14,9 +14,11 @@ use roomcast_state::{Feature, Source};
 use roomcast_types::limits;
 use tokio::task::unconstrained;
 
+use super::batch_order::{BatchOrder, Progress};
 use super::{Operations, check_feature, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{EventClass, Io, OperationError, OperationResult, Refusal};
+use crate::spelling;
 
 /// The reason why the state machine rejects a publish that passed validation here.
 const INVALID: &str = "the cluster has reached its limit of namespaces";
@@ -35,7 +37,7 @@ impl Operations {
     ) -> Result<PublishResponse, Refusal> {
         let io = self.io(take(&mut request.namespace))?;
         io.take_turn(REQUEST_UNITS).await;
-        Self::issue(io, request)?.await
+        Self::issue(io, request, None)?.await
     }
 
     /// Waits until a batch of about `count` publishes may run. `namespace` is that of the first.
@@ -66,7 +68,7 @@ impl Operations {
     }
 
     /// Publishes events in order, without waiting between them. An entry that could not be parsed
-    /// gets an error at its position in the response.
+    /// gets an error at its position in the response. See [`BatchOrder`] for temporary failures.
     ///
     /// # Errors
     /// `invalid` if the batch has too many entries.
@@ -81,18 +83,30 @@ impl Operations {
             let message = format!("publishes must have at most {max} entries");
             return Err(Refusal::invalid(message));
         }
+        let mut order = BatchOrder::default();
         let issued = requests.into_iter().map(|request| {
-            let issued =
-                request.and_then(|mut it| Self::issue(self.io(take(&mut it.namespace))?, it));
-            issued.unwrap_or_else(|refusal| future::err(refusal).boxed())
+            let (namespace, issued) = match request {
+                Ok(mut request) => {
+                    let namespace = spelling::namespace(take(&mut request.namespace));
+                    let issued = self.issue_next(&namespace, request, order.of(&namespace));
+                    (namespace, issued)
+                }
+                Err(refusal) => (String::new(), Err(refusal)),
+            };
+            (
+                namespace,
+                issued.unwrap_or_else(|refusal| future::err(refusal).boxed()),
+            )
         });
         // Submit all entries in order before awaiting the first.
-        let issued: Vec<Issued> = issued.collect();
+        let issued: Vec<(String, Issued)> = issued.collect();
         // The publishes continue if the caller leaves, so a task keeps their place at the gate.
         let outcomes = edge::spawn(async move {
             let (_work, mut outcomes) = (work, Vec::with_capacity(issued.len()));
-            for publish in issued {
-                outcomes.push(unconstrained(publish).await);
+            let mut order = BatchOrder::default();
+            for (namespace, publish) in issued {
+                let outcome = unconstrained(publish).await;
+                outcomes.push(order.of(&namespace).settle(outcome));
             }
             outcomes
         });
@@ -108,7 +122,35 @@ impl Operations {
         })
     }
 
-    fn issue(io: Io, request: PublishRequest) -> Result<Issued, Refusal> {
+    /// Submits the next publish of a batch.
+    fn issue_next(
+        &self,
+        namespace: &str,
+        request: PublishRequest,
+        progress: &mut Progress,
+    ) -> Result<Issued, Refusal> {
+        progress.check()?;
+        let key = request.key.clone().filter(|key| !key.is_empty());
+        let io = self.io(namespace.to_owned());
+        let issued = io.and_then(|io| Self::issue(io, request, progress.last_key.clone()));
+        let mut issued = issued.inspect_err(|refusal| progress.note_failure(refusal))?;
+        // This node rejects a publish at once if it is too large, or if the queue is full.
+        let outcome = unconstrained(&mut issued).now_or_never();
+        match &outcome {
+            Some(Err(refusal)) if *refusal != Refusal::out_of_order() => {
+                progress.note_failure(refusal);
+            }
+            _ => progress.last_key = key.or(progress.last_key.take()),
+        }
+        Ok(outcome.map_or(issued, |outcome| future::ready(outcome).boxed()))
+    }
+
+    /// With `after_key`, the publish is applied only after the one with that key.
+    fn issue(
+        io: Io,
+        request: PublishRequest,
+        after_key: Option<String>,
+    ) -> Result<Issued, Refusal> {
         let target = messages::target(request.target)?;
         check_names(&io, &target)?;
         let class = messages::class(request.class)?;
@@ -125,7 +167,8 @@ impl Operations {
         let emitted = broadcast.emit_as(class, event.json, event.attachments);
         match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {
             Some(logged) => {
-                let result = logged.start_checking_memory();
+                let logged = logged.after_keys(Vec::from_iter(after_key));
+                let result = logged.aged(request.age_ms).start_checking_memory();
                 Ok(async move { to_response(&io, result.await?) }.boxed())
             }
             None => Ok(future::ok(PublishResponse::default()).boxed()),

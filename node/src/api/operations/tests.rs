@@ -183,6 +183,61 @@ async fn a_deleted_event_is_in_no_history_and_no_replay() {
 }
 
 #[tokio::test]
+async fn notices_do_not_displace_the_last_events() {
+    let (node, io, _) = start().await;
+    let honest = io.to("r").emit("honest", ()).await.unwrap();
+    let spam = io.to("r").emit("spam", ()).await.unwrap();
+    assert_eq!(io.delete_event(spam).await, Ok(true));
+    let page = io.history("r", HistoryFrom::Last(1), 9).await.unwrap();
+    let offsets = Vec::from_iter(page.events.into_iter().map(|(offset, _)| offset));
+    assert_eq!(offsets, [honest.to_string()]);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_batch_stops_only_the_namespace_of_a_publish_that_was_not_applied() {
+    let (node, _, operations) = start().await;
+    let publish = |(namespace, name, age_ms): (&str, &str, u32)| {
+        Ok(api::PublishRequest {
+            namespace: namespace.into(),
+            target: Some(api::Target {
+                all: true,
+                ..Default::default()
+            }),
+            event: Some(api::Event {
+                name: name.into(),
+                ..Default::default()
+            }),
+            key: Some(name.into()),
+            age_ms,
+            ..Default::default()
+        })
+    };
+    let entries = [
+        ("/a", "connect", 0),
+        ("/a", "first", 0),
+        ("/a", "too-old", u32::MAX),
+        ("/b", "other", 0),
+        ("/a", "successor", 0),
+    ];
+    let batch = operations.publish_batch(entries.map(publish).into(), None, messages::error_of);
+    let codes = batch
+        .await
+        .unwrap()
+        .outcomes
+        .into_iter()
+        .map(|it| match it.outcome {
+            Some(api::publish_batch_response::outcome::Outcome::Error(error)) => error.code,
+            _ => "ok".to_owned(),
+        });
+    let codes = Vec::from_iter(codes);
+    assert_eq!(codes[..4], ["invalid", "ok", "key_expired", "ok"]);
+    // The successor is applied only if the rejection preceded its submission.
+    assert!(["unavailable", "ok"].contains(&&*codes[4]), "{codes:?}");
+    node.end().await;
+}
+
+#[tokio::test]
 async fn a_full_gate_rejects_only_the_batches_and_the_history_of_its_namespace() {
     let (node, io, operations) = start().await;
     let router = json::router(Arc::new(operations));

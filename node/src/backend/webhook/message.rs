@@ -201,7 +201,9 @@ impl Contents for ConnectResponse {
     fn check(&self) -> Result<(), &'static str> {
         match self.reject.is_some() || self.accept.unwrap_or(self.identity.is_some()) {
             true => Ok(()),
-            false => Err("the response decides nothing; expected: identity, accept: true or reject"),
+            false => {
+                Err("the response decides nothing; expected: identity, accept: true or reject")
+            }
         }
     }
 }

@@ -20,13 +20,14 @@ pub struct Answer {
 }
 
 /// The result of a broadcast with acknowledgements. Together, the two fields cover the room members
-/// that were connected at the event's position, whatever happened to them later.
+/// at the event's position, whatever happened to them later.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Answers {
     /// The acknowledgements, at most one per socket.
     pub answers: BTreeMap<SocketId, Answer>,
-    /// The sockets that did not acknowledge in time, sorted by id. If the acknowledgements exceed
-    /// the node's memory for them, this also has the sockets whose acknowledgements were omitted.
+    /// The sockets that were disconnected or did not acknowledge in time, sorted by id. If the
+    /// acknowledgements exceed the node's memory for them, this also has the sockets whose
+    /// acknowledgements were omitted.
     pub missing: Vec<SocketId>,
 }
 
@@ -52,7 +53,7 @@ impl Answers {
         }
     }
 
-    /// The number of room members that were connected at the event's position.
+    /// The number of room members at the event's position, including disconnected ones.
     #[must_use]
     pub fn expected_count(&self) -> usize {
         self.answers.len() + self.missing.len()

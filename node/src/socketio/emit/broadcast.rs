@@ -207,7 +207,8 @@ impl Broadcast {
     ///
     /// Waits until every socket that was a connected member at the event's log position has
     /// acknowledged, or until the timeout. The counts are exact, and the result lists the sockets
-    /// that did not acknowledge. The event is logged but not replayed on recovery.
+    /// that did not acknowledge. It includes the disconnected ones, because the event is logged but
+    /// not replayed on recovery.
     ///
     /// # Errors
     /// If the event was not written to the log. [`OperationError::UnknownOutcome`] if that is still
@@ -233,10 +234,12 @@ impl Broadcast {
         attachments: Vec<Bytes>,
     ) -> Result<Answers, OperationError> {
         let collected = self.collect_acks(event.into(), attachments).await?;
+        let collected = collected.with_away_missing();
         Ok(Answers::new(collected.answers, collected.missing))
     }
 
-    /// Like [`Self::emit_with_ack_raw`], and also names the omitted acknowledgements.
+    /// Like [`Self::emit_with_ack_raw`], and also names the omitted acknowledgements. It lists the
+    /// away sessions separately.
     pub(crate) async fn collect_acks(
         self,
         event: Bytes,
@@ -295,6 +298,7 @@ impl Broadcast {
             sender: self.source.sender,
             after_keys: Vec::new(),
             deletes: None,
+            age_ms: 0,
             former: self.former.map(|former| *former),
         };
         Operation::new(group, socket, Kind::Publish(publish)).publishing_to(namespace)

@@ -1,17 +1,12 @@
 //! Deletes published events (see `node/state/src/group/moderation.rs`).
 
-use std::sync::Arc;
-
-use roomcast_proto::command::DeleteEvent;
-use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_state::Feature;
 use serde_json::json;
 
 use super::target::Target;
 use crate::socketio::io::Io;
-use crate::socketio::operation::{Operation, OperationError};
-use crate::socketio::refusal::Refusal;
+use crate::socketio::operation::OperationError;
 use crate::socketio::rooms::join_replay::command_offset;
 
 /// The name of a deletion's notice. Clients cannot publish it, because its prefix is reserved.
@@ -22,37 +17,19 @@ const DELETED: &str = "roomcast:deleted";
 const FORMER_OFFSETS_MAX: usize = 16;
 
 impl Io {
-    /// Removes an event of this namespace from history and from all replays. Clients that have
-    /// already received the event are not notified.
-    ///
-    /// Returns false if the namespace retains no event at this offset. A repeated call returns true
-    /// until the event would have left retention.
-    ///
-    /// # Errors
-    /// The usual errors of an operation. `Unavailable` while the cluster is below feature level 6.
-    pub async fn delete_event(&self, offset: Offset) -> Result<bool, OperationError> {
-        self.require_feature(Feature::UntrustedUsers)?;
-        self.log_deletion(offset);
-        let delete = Kind::DeleteEvent(DeleteEvent {
-            namespace: self.namespace.to_string(),
-            offset: Some(command_offset(offset)),
-        });
-        let group = Arc::clone(self.cluster.group_of(&self.namespace));
-        match Operation::new(group, None, delete).await {
-            Ok(_) => Ok(true),
-            Err(OperationError::Gone) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Like [`Self::delete_event`], and also publishes a notice to the event's rooms. An event gets
-    /// only one notice, so a retry is safe.
+    /// Removes an event of this namespace from history and from all replays, and publishes the
+    /// notice `roomcast:deleted` to its rooms. An event gets only one notice, so a retry is safe.
     ///
     /// The notice ignores the event's exclusions. A publisher who has excluded its own socket still
     /// shows the event, and the others learn only an offset.
-    pub(crate) async fn delete_with_notice(&self, at: Offset) -> Result<bool, Refusal> {
-        let found = self.find_event(at).await;
-        let Some((offset, event)) = found.map_err(|error| self.refusal(error))? else {
+    ///
+    /// Returns false if the namespace retains no event at this offset.
+    ///
+    /// # Errors
+    /// The usual errors of an operation.
+    pub async fn delete_event(&self, offset: Offset) -> Result<bool, OperationError> {
+        self.require_feature(Feature::Moderation)?;
+        let Some((offset, event)) = self.find_event(offset).await? else {
             return Ok(false);
         };
         self.log_deletion(offset);
@@ -68,10 +45,10 @@ impl Io {
         let notice = self.notice_of(offset);
         let publish = self.publish(target).emit_raw(notice, Vec::new());
         let deletion = publish.deleting(command_offset(offset));
-        match deletion.start_checking_memory().await? {
+        match deletion.await {
             Ok(_) => Ok(true),
             Err(OperationError::Gone) => Ok(false),
-            Err(error) => Err(self.refusal(error)),
+            Err(error) => Err(error),
         }
     }
 

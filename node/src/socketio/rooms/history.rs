@@ -24,7 +24,7 @@ pub enum HistoryFrom {
     Oldest,
     /// At the first event after this offset.
     After(Offset),
-    /// At the newest `n` events.
+    /// At the newest `n` events, without the notices of deletions.
     Last(usize),
 }
 

@@ -56,6 +56,7 @@ impl Wire for OpResult {
                 Refusal::Overloaded => 19,
                 Refusal::Fenced(fence) => 20 + *fence as u8,
                 Refusal::OutOfOrder => 24,
+                Refusal::KeyExpired => 25,
             }),
         }
     }
@@ -97,6 +98,7 @@ impl Wire for OpResult {
             22 => OpResult::Refused(Refusal::Fenced(Fence::Arriving)),
             23 => OpResult::Refused(Refusal::Fenced(Fence::Elsewhere)),
             24 => OpResult::Refused(Refusal::OutOfOrder),
+            25 => OpResult::Refused(Refusal::KeyExpired),
             _ => return Err(SnapshotError::Invalid("operation result")),
         })
     }

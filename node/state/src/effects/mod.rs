@@ -318,6 +318,8 @@ pub enum Refusal {
     Fenced(Fence),
     /// A publish that must precede this one has not been applied.
     OutOfOrder,
+    /// A retry is so old that its idempotency key may have been forgotten.
+    KeyExpired,
 }
 
 /// Which limit ended a durable subscriber.

@@ -1,5 +1,6 @@
 //! The connected recipients of an event, captured without visiting them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use imbl::OrdSet;
@@ -60,16 +61,38 @@ impl Recipients {
         all
     }
 
+    /// Lists the sessions that would be recipients if they were connected, sorted by id.
+    #[must_use]
+    pub fn away(&self) -> Vec<SocketId> {
+        let all = self.0.targets.iter().flat_map(Members::iter);
+        let away = all.filter(|id| self.is_absent(id) && !self.is_excepted(id));
+        Vec::from_iter(BTreeSet::from_iter(away.copied()))
+    }
+
+    /// The inverse of [`Self::to_vec`] and [`Self::away`].
+    pub(crate) fn of_lists(connected: Vec<SocketId>, away: Vec<SocketId>) -> Self {
+        let mut members = Members::default();
+        for id in connected.iter().chain(&away) {
+            members.insert(*id);
+        }
+        Self::new(vec![members], Vec::new(), vec![away.into_iter().collect()])
+    }
+
     fn is_excluded(&self, id: &SocketId) -> bool {
+        self.is_absent(id) || self.is_excepted(id)
+    }
+
+    fn is_absent(&self, id: &SocketId) -> bool {
         self.0.absent.iter().any(|set| set.contains(id))
-            || self.0.except.iter().any(|room| room.contains(id))
+    }
+
+    fn is_excepted(&self, id: &SocketId) -> bool {
+        self.0.except.iter().any(|room| room.contains(id))
     }
 }
 
 impl FromIterator<SocketId> for Recipients {
     fn from_iter<I: IntoIterator<Item = SocketId>>(sockets: I) -> Self {
-        let mut members = Members::default();
-        sockets.into_iter().for_each(|id| members.insert(id));
-        Self::new(vec![members], Vec::new(), Vec::new())
+        Self::of_lists(sockets.into_iter().collect(), Vec::new())
     }
 }

@@ -28,7 +28,7 @@ use super::replay::{Owed, Run, merge_runs};
 use super::rooms::distinct;
 use super::{GroupState, OpContext};
 use crate::effects::{JoinOutcome, OpResult, Refusal};
-use crate::features::Feature;
+use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::namespaces::NamespaceState;
 use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval, Session};
@@ -83,7 +83,7 @@ impl GroupState {
             let session = &self.sessions[id];
             let namespace = &self.namespaces[&session.namespace];
             let start_of = |room: &str| match last_count {
-                Some(count) => Some(before_last(namespace, room, count)),
+                Some(count) => Some(before_last(namespace, room, count, self.log.features())),
                 None => after,
             };
             let has_gap = |room: &str| {
@@ -209,9 +209,17 @@ impl GroupState {
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.
-fn before_last(namespace: &NamespaceState, room: &str, count: usize) -> Position {
+fn before_last(
+    namespace: &NamespaceState,
+    room: &str,
+    count: usize,
+    features: Features,
+) -> Position {
     let track = namespace.rooms.get(room).map(|room| &room.track);
-    let first = track.and_then(|track| track.get(track.len().checked_sub(count)?));
+    let first = track.and_then(|track| match features.has(Feature::Notices) {
+        true => track.counted(track.counted_len().checked_sub(count)?),
+        false => track.get(track.len().checked_sub(count)?),
+    });
     first.map_or(Position::ZERO, Position::previous)
 }
 

@@ -42,6 +42,10 @@ pub const KEY_BYTES_MAX: usize = 256;
 /// per second at a round trip of 320 ms. Part of the format.
 pub const AFTER_KEYS_MAX: usize = 64;
 
+/// A retry counts as this much older than it states, because it may take longer to reach the log
+/// than its first attempt did. Part of the format.
+const RETRY_TRANSIT_MS: u64 = 1_000;
+
 impl EventMeta {
     /// Estimates the size of the publish in the log. The estimate must be at least half the size of
     /// an entry that holds only this publish; otherwise archives of such entries would be rewritten
@@ -66,6 +70,7 @@ impl GroupState {
             return Err(Refusal::TooLarge);
         }
         self.check_targets(&publish)?;
+        self.check_age(&publish, &scope)?;
         self.check_order(&publish, &scope)?;
         let deletion = self.deletion_of(&publish);
         if let Some(offset) = deletion
@@ -77,11 +82,23 @@ impl GroupState {
             .check_count(&publish.namespace, &self.settings)?;
         let known = self.namespaces.get(&publish.namespace);
         let pins = known.map_or(0, |namespace| self.pins_for(&publish, namespace));
-        self.admit_publish(&publish, &scope, pins)?;
-        if let Some(offset) = deletion {
-            self.delete_at(&publish.namespace, offset, EventKind::Announced)?;
+        let admitted = self.admit_publish(&publish, &scope, pins);
+        let Some(offset) = deletion else {
+            admitted?;
+            return self.add_event(ctx, publish, (scope, pins), effects);
+        };
+        if !self.log.has(Feature::Notices) {
+            admitted?;
         }
-        self.add_event(ctx, publish, (scope, pins), effects)
+        self.delete_at(&publish.namespace, offset, EventKind::Announced)?;
+        let name = publish.namespace.clone();
+        let result = self.add_event(ctx, publish, (scope, pins), effects);
+        if admitted.is_err() {
+            // The notice takes the deleted event's place, so that a full namespace does not grow.
+            let position = Position::new(offset.index, offset.op);
+            self.change_namespace(&name, |it| it.transitions().evict_at(position));
+        }
+        result
     }
 
     /// Applies an admitted publish. Only its idempotency key can still reject it.
@@ -207,6 +224,25 @@ impl GroupState {
         match keys.iter().all(is_known) || self.is_retry(publish, scope) {
             true => Ok(()),
             false => Err(Refusal::OutOfOrder),
+        }
+    }
+
+    /// Rejects a retry of the server whose unknown key may have been forgotten. The server's keys
+    /// leave in order, so an evicted one is older than all others, and leaves its queue full until
+    /// it would have expired.
+    fn check_age(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
+        let states_age = publish.age_ms > 0 && publish.key.is_some() && *scope == KeyScope::Server;
+        if !states_age || !self.log.has(Feature::RetryAges) || self.is_retry(publish, scope) {
+            return Ok(());
+        }
+        let age_ms = u64::from(publish.age_ms) + RETRY_TRANSIT_MS;
+        let first_us = self.log.time_us().saturating_sub(age_ms * 1_000);
+        let keys = self.namespaces.get(&publish.namespace).map(|it| &it.keys);
+        let evicted_until_us =
+            keys.and_then(|it| it.server_evicted_until_us(self.settings.keys_max));
+        match age_ms >= self.settings.key_window_ms || evicted_until_us >= Some(first_us) {
+            true => Err(Refusal::KeyExpired),
+            false => Ok(()),
         }
     }
 

@@ -58,7 +58,7 @@ pub enum HistoryFrom {
     /// At the first event after this position.
     After(Position),
     /// At the last `n` retained events, even if an event between them was dropped. Otherwise one
-    /// user's evicted event would hide all earlier events of the room.
+    /// user's evicted event would hide all earlier events of the room. The page has no notices.
     Last(usize),
 }
 
@@ -223,7 +223,17 @@ impl GroupState {
         let track = found
             .and_then(|namespace| namespace.rooms.get(room))
             .map(|room| &room.track);
-        let count = track.map_or(0, |track| track.len());
+        // A reader without a position has not seen the events that earlier notices name.
+        let skips_notices = matches!(from, HistoryFrom::Last(_));
+        let count_through = |last| match skips_notices {
+            true => track.map_or(0, |track| track.counted_through(last)),
+            false => track.map_or(0, |track| track.index_after(last)),
+        };
+        let get = |index| match skips_notices {
+            true => track?.counted(index),
+            false => track?.get(index),
+        };
+        let count = count_through(Position::MAX);
         let after = match from {
             HistoryFrom::Oldest => Position::ZERO,
             HistoryFrom::After(after) => after,
@@ -231,24 +241,21 @@ impl GroupState {
         };
         let complete = match from {
             HistoryFrom::Last(wanted) => {
-                let later = |track: &Track| count - track.index_after(last_dropped);
-                wanted <= track.map_or(0, later) || last_dropped == Position::ZERO
+                wanted <= count - count_through(last_dropped) || last_dropped == Position::ZERO
             }
             HistoryFrom::Oldest | HistoryFrom::After(_) => last_dropped <= after,
         };
         let hidden = found.map_or(Position::ZERO, |it| it.events.last_hidden(room));
-        let first = track.map_or(0, |track| track.index_after(after.max(hidden)));
+        let first = count_through(after.max(hidden));
         let first = match from {
             HistoryFrom::Last(wanted) => count.saturating_sub(wanted).max(first),
             _ => first,
         };
         let end = count.min(first.saturating_add(limit));
-        let positions: Vec<Position> = track.map_or(Vec::new(), |track| {
-            (first..end).filter_map(|i| track.get(i)).collect()
-        });
+        let positions: Vec<Position> = (first..end).filter_map(get).collect();
         let more = end < count;
         let through = if more {
-            let before = || track?.get(first.checked_sub(1)?);
+            let before = || get(first.checked_sub(1)?);
             positions
                 .last()
                 .copied()
@@ -273,7 +280,8 @@ impl GroupState {
     }
 
     /// Returns the newest `limit` events of a room before a position. `more` says that older events
-    /// are retained, and `through` is the `before` of the next page.
+    /// are retained, and `through` is the `before` of the next page. The page has no notices,
+    /// because they name even older events.
     #[must_use]
     pub fn room_events_before(
         &self,
@@ -287,10 +295,10 @@ impl GroupState {
         let track = found.and_then(|namespace| Some(&namespace.rooms.get(room)?.track));
         let hidden = found.map_or(Position::ZERO, |it| it.events.last_hidden(room));
         let mut older = track.into_iter().flat_map(|track| {
-            let indexes = track.index_after(hidden)..track.index_after(before);
+            let indexes = track.counted_through(hidden)..track.counted_through(before);
             indexes
                 .rev()
-                .filter_map(|index| track.get(index))
+                .filter_map(|index| track.counted(index))
                 .filter(|at| *at != before)
         });
         let mut positions: Vec<Position> = older.by_ref().take(limit).collect();

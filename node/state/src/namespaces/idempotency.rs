@@ -147,6 +147,14 @@ impl IdempotencyKeys {
         self.by_name.get(self.oldest()?).map(|record| record.at_us)
     }
 
+    /// If `keys_max` may have evicted keys of the server, returns the latest log time of their
+    /// first use.
+    pub(crate) fn server_evicted_until_us(&self, keys_max: u32) -> Option<u64> {
+        let is_full = self.of_server.len() >= keys_max as usize;
+        let (_, oldest) = self.of_server.front().filter(|_| is_full)?;
+        self.by_name.get(oldest).map(|record| record.at_us)
+    }
+
     pub(crate) fn footprint(&self) -> u64 {
         self.footprint
     }

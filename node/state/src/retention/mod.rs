@@ -321,6 +321,13 @@ impl Transitions<'_> {
         self.review(position, now_us);
     }
 
+    /// Evicts one event, unless it has already left the queue.
+    pub(crate) fn evict_at(&mut self, position: Position) {
+        if let Some(event) = self.events.queue.remove(position) {
+            self.leave_retention(event);
+        }
+    }
+
     /// Handles an event that has left the queue. It may still be pinned for a durable subscriber.
     fn leave_retention(&mut self, mut event: EventMeta) {
         self.unindex(&event);

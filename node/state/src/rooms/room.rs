@@ -111,14 +111,19 @@ impl Track {
         self.readable.get(index)
     }
 
+    /// Counts the replayable events that are not notices.
+    pub(crate) fn counted_len(&self) -> usize {
+        self.len() - self.notices.as_deref().map_or(0, Positions::len)
+    }
+
     /// Counts the counted events up to a position.
-    pub(super) fn counted_through(&self, last: Position) -> usize {
+    pub(crate) fn counted_through(&self, last: Position) -> usize {
         let notices = self.notices.as_ref();
         self.index_after(last) - notices.map_or(0, |notices| notices.count_through(last))
     }
 
     /// Returns a counted event by its index among the counted ones.
-    pub(super) fn counted(&self, index: usize) -> Option<Position> {
+    pub(crate) fn counted(&self, index: usize) -> Option<Position> {
         let skipped_max = self.notices.as_ref().map_or(0, |notices| notices.len());
         let (mut low, mut high) = (index, index + skipped_max);
         while low < high {
@@ -139,7 +144,7 @@ impl Track {
         deleted_before: Position,
     ) -> impl Iterator<Item = Position> {
         let notices = self.notices.as_deref();
-        let index = (self.len() - notices.map_or(0, Positions::len)).checked_sub(count);
+        let index = self.counted_len().checked_sub(count);
         let counted = index.and_then(|index| self.counted(index.checked_sub(1)?));
         let next = index.map(|index| self.counted(index).unwrap_or(Position::MAX));
         let end = next.unwrap_or_default().min(deleted_before);

@@ -190,6 +190,7 @@ impl World {
                     );
                     assert!(!page.more);
                 }
+                all.retain(|event| event.dropped || !event.is_notice);
                 let page = self
                     .state
                     .room_events(namespace, room, HistoryFrom::Last(2), 100);

@@ -1,6 +1,6 @@
 //! Tests the publishes that depend on earlier ones, and the notices of deletions.
 
-use roomcast_state::{Feature, Fence, OpResult, Refusal};
+use roomcast_state::{Feature, Fence, HistoryFrom, OpResult, Refusal};
 
 use crate::group::{Group, reload};
 
@@ -46,6 +46,64 @@ fn a_deletion_with_a_notice_passes_only_the_fence_of_a_closed_namespace() {
         assert_eq!(group.ops(&[&notice]), std::slice::from_ref(&expected));
         assert_eq!(group.state.is_kept("/a", event), expected != OpResult::Done);
     }
+}
+
+/// Publishes an event to the room `r`, and returns the operation that deletes it.
+fn spam(group: &mut Group) -> String {
+    group.ops(&["publish server / to=r spam"]);
+    let event = group.state.last_event();
+    format!("publish server / to=r deletes=7:{}.0 x", event.index)
+}
+
+#[test]
+fn in_a_full_namespace_a_notice_takes_the_place_of_its_event() {
+    let (level, overloaded) = (
+        Feature::Notices.level(),
+        OpResult::Refused(Refusal::Overloaded),
+    );
+    for (level, expected) in [(level - 1, overloaded), (level, OpResult::Done)] {
+        let mut group = Group::configured(level, "");
+        let notice = spam(&mut group);
+        let event = group.state.last_event();
+        group.line("memory 1 own=0 sessions=0");
+        assert_eq!(group.ops(&[&notice]), std::slice::from_ref(&expected));
+        reload(&mut group);
+        assert_eq!(group.state.is_kept("/", event), expected != OpResult::Done);
+        let page = group
+            .state
+            .room_events("/", "r", HistoryFrom::After(event), 9);
+        let notices = usize::from(expected == OpResult::Done);
+        assert_eq!((page.positions.len(), page.complete), (notices, true));
+        assert_eq!(group.state.counts().events, 1);
+    }
+}
+
+#[test]
+fn a_join_counts_no_notice_toward_last() {
+    let level = Feature::Notices.level();
+    for (level, replays_event) in [(level - 1, false), (level, true)] {
+        let mut group = Group::configured(level, "");
+        group.ops(&["publish server / to=r honest"]);
+        let honest = group.state.last_event();
+        let notice = spam(&mut group);
+        let results = group.ops(&[&notice, "connect s1 / pid=p1", "join s1#1 r last=1"]);
+        let OpResult::Joined(joined) = &results[2] else {
+            panic!("{results:?}");
+        };
+        assert_eq!(joined.start < honest, replays_event);
+    }
+}
+
+#[test]
+fn a_retry_that_states_its_age_fails_if_its_key_may_be_forgotten() {
+    const EXPIRED: OpResult = OpResult::Refused(Refusal::KeyExpired);
+    let mut group = Group::configured(Feature::RetryAges.level(), "keys_max=2");
+    let publish = |key: &str, age_ms: u32| format!("publish server / key={key} age={age_ms} x");
+    let results = group.ops(&[&publish("a", 5), &publish("b", 300_000)]);
+    assert_eq!(results, [OpResult::Done, EXPIRED]);
+    group.ops(&[&publish("b", 0), &publish("c", 0)]);
+    let results = group.ops(&[&publish("a", 5), &publish("c", 5)]);
+    assert!(matches!(results[..], [EXPIRED, OpResult::Duplicate { .. }]));
 }
 
 #[test]

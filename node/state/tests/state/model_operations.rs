@@ -411,6 +411,23 @@ impl Model {
         }
     }
 
+    fn check_age(&self, publish: &command::Publish, scope: &str) -> Result<(), Refusal> {
+        let Some(key) = (publish.key.as_ref()).filter(|_| publish.age_ms > 0 && scope == "server")
+        else {
+            return Ok(());
+        };
+        let is_own = |name: &(String, String, _)| name.0 == publish.namespace && name.1 == scope;
+        let own = Vec::from_iter(self.keys.iter().filter(|it| is_own(&it.name)));
+        let age_ms = u64::from(publish.age_ms) + 1_000;
+        let may_be_evicted = own.len() >= self.settings.keys_max as usize
+            && (own.iter()).all(|it| it.at_us + age_ms * 1_000 >= self.now_us);
+        let is_forgotten = may_be_evicted || age_ms >= self.settings.key_window_ms;
+        match is_forgotten && own.iter().all(|it| it.name.2 != *key) {
+            true => Err(Refusal::KeyExpired),
+            false => Ok(()),
+        }
+    }
+
     /// Deletes the event of a notice. Returns its position if it has had a notice.
     fn delete_announced(
         &mut self,
@@ -441,6 +458,7 @@ impl Model {
         if bytes > u64::from(self.settings.event_bytes_max) {
             return Err(Refusal::TooLarge);
         }
+        self.check_age(publish, &scope)?;
         self.check_order(publish, &scope)?;
         if let Some(first) = self.delete_announced(publish)? {
             return Ok(OpResult::Duplicate { first });

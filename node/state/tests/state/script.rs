@@ -229,6 +229,7 @@ pub(crate) fn operation(line: &str) -> command::Op {
             key: words.value("key").map(str::to_owned),
             after_keys: words.rooms("after"),
             deletes: words.value("deletes").map(offset),
+            age_ms: words.number("age").unwrap_or(0),
             request: words.number("request"),
             attachments: words
                 .value("file")

@@ -557,6 +557,7 @@ fn publish(
         sender: vec![0; act.pick % 3].into(),
         after_keys: Vec::from_iter((0..predecessors).map(|n| format!("k{}", (act.pick + n) % 3))),
         deletes: None,
+        age_ms: [0, 0, 0, 1, 4_000][act.pick % 5],
         former: (act.pick % 4 == 1).then(|| command::FormerSocket {
             id: vec![7; 16].into(),
             identity: act.odd.then(|| "alice".to_owned()),

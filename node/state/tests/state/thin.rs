@@ -178,7 +178,10 @@ fn describe(effect: &Effect, own: Incarnation) -> String {
         } => join.replaying.retain(|(_, owner)| *owner == own),
         _ => {}
     }
-    format!("{effect:?} {:?}", recipients.map(|it| it.to_vec()))
+    format!(
+        "{effect:?} {:?}",
+        recipients.map(|it| (it.to_vec(), it.away()))
+    )
 }
 
 /// The fields of a session that a gateway's copy keeps current.

@@ -12,7 +12,7 @@ pub(super) fn fetch_sockets(given: RawQuery) -> Result<api::FetchSocketsRequest,
         namespace: query.namespace()?,
         target: Some(api::Target {
             rooms: query.all("room"),
-all: query.flag("all", false)?,
+            all: query.flag("all", false)?,
             except: query.all("except"),
         }),
         after: query.text("after")?,
@@ -97,7 +97,7 @@ pub(super) fn follow(given: RawQuery, last: &str) -> Result<api::FollowRequest, 
     let request = api::FollowRequest {
         namespace: query.namespace()?,
         rooms: query.all("room"),
-all: query.flag("all", false)?,
+        all: query.flag("all", false)?,
         after: if last.is_empty() {
             after
         } else {

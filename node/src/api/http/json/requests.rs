@@ -59,6 +59,11 @@ pub(super) struct Publish {
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "OnBehalfOf"))]
     sender: Option<OnBehalfOf>,
+    /// For a retry with a key: the milliseconds since the first attempt whose outcome is unknown.
+    /// If the cluster may have forgotten the key since then, the retry fails with `key_expired`.
+    #[serde(default, deserialize_with = "spelling::count")]
+    #[cfg_attr(test, schemars(with = "u32"))]
+    age_ms: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -216,8 +221,8 @@ pub(super) struct Revoke {
     /// Revoke the token with this ID (`jti`). A whole JWT stands for its `jti`.
     #[serde(default, deserialize_with = "spelling::name")]
     token: Option<String>,
-    /// How long the cluster stores the revocation. Use at least the lifetime of the tokens.
-    /// Default: 30d. Maximum: 366d.
+    /// The minimum time for which the revocation lasts. It always lasts as long as a token can
+    /// (`jwt_lifetime_max`). Maximum: 366d.
     #[serde(rename = "for", default, deserialize_with = "spelling::optional")]
     #[cfg_attr(test, schemars(example = &"24h"))]
     kept: Option<String>,
@@ -293,6 +298,7 @@ impl TryFrom<Publish> for api::PublishRequest {
             event: event(publish.event, publish.args, &publish.attachments)?,
             class: publish.class as i32,
             key: publish.key,
+            age_ms: publish.age_ms.unwrap_or(0),
             sender: publish.sender.map(|user| api::Sender {
                 id: String::new(),
                 identity: Some(user.identity.0),

@@ -331,15 +331,20 @@ wire_struct! { RoomSizes { page } }
 impl RoomSizes {
     pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize, usize)> {
         let page = &self.page;
-        let is_used = |room: &RoomState| !room.members.is_empty() || room.track.len() > 0;
+        let is_used = |room: &RoomState| !room.members.is_empty() || room.track.counted_len() > 0;
         let found = state.find_rooms(
             &page.namespace,
             &page.search,
             page.after.as_deref(),
             is_used,
         );
-        let sizes =
-            found.map(|(name, room)| (Arc::clone(name), room.members.len(), room.track.len()));
+        let sizes = found.map(|(name, room)| {
+            (
+                Arc::clone(name),
+                room.members.len(),
+                room.track.counted_len(),
+            )
+        });
         sizes.take(page.limit).collect()
     }
 }

@@ -8,6 +8,7 @@ use roomcast_proto::kept;
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
+use crate::effects::Recipients;
 use crate::fences::Fences;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::group::GroupState;
@@ -257,7 +258,7 @@ impl Page {
             out.bytes(&update.items);
             out.count(update.recipients.len());
             for (position, recipients) in &update.recipients {
-                (*position, recipients.to_vec()).put(&mut out);
+                (*position, recipients.to_vec(), recipients.away()).put(&mut out);
             }
         }
         Some(out.finish())
@@ -281,8 +282,11 @@ impl Page {
                 return Err(SnapshotError::Invalid("entry order"));
             }
             let (command, items) = (bytes.slice_ref(from.bytes()?), from.bytes()?);
-            let recipients = Vec::<(Position, Vec<SocketId>)>::get(&mut from)?;
-            entry.read_items(command, items, recipients.into_iter().collect())?;
+            let recipients = Vec::<(Position, Vec<SocketId>, Vec<SocketId>)>::get(&mut from)?;
+            let recipients = (recipients.into_iter()).map(|(position, connected, away)| {
+                (position, Recipients::of_lists(connected, away))
+            });
+            entry.read_items(command, items, recipients.collect())?;
             entries.push(entry);
         }
         Ok(Self {

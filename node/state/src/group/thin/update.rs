@@ -355,7 +355,7 @@ impl EntryEffects {
         &mut self,
         command: Bytes,
         items: &[u8],
-        mut recipients: BTreeMap<Position, Vec<SocketId>>,
+        mut recipients: BTreeMap<Position, Recipients>,
     ) -> Decoded<()> {
         let command = Command::decode(command).map_err(|_| SnapshotError::Invalid("entry"))?;
         let mut ops = command.body.and_then(Ops::of_command);
@@ -386,7 +386,7 @@ impl EntryEffects {
                     event.request = request.map(|(number, incarnation)| AckRequest {
                         number,
                         incarnation,
-                        recipients: recipients.remove(&position).map(Recipients::from_iter),
+                        recipients: recipients.remove(&position),
                     });
                     self.effects.push(Effect::Published(Arc::new(event)));
                 }
