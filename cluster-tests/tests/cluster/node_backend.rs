@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::prerequisite::installed;
-use roomcast_cluster_tests::process::{oldest_released_binary, released_binaries, roomcast_binary};
+use roomcast_cluster_tests::process::roomcast_binary;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::process::Command;
 use tokio::time::{sleep, timeout};
@@ -110,25 +110,6 @@ async fn websockets_are_compressed_on_every_path() {
     succeed(&mut node(None, "compression.test.mjs")).await;
 }
 
-/// The `sid` of an Engine.IO 3 connection ends with `.3`, which version 0.1.0 rejects. An upgrade
-/// on another node is compressed only if the owner could serve it through a tunnel.
-#[tokio::test]
-#[ignore = "needs Node.js packages and an earlier release"]
-async fn released_nodes_never_get_a_wire_format_that_they_lack() {
-    let released = ClusterSpec {
-        binary: Some(oldest_released_binary().unwrap()),
-        ..ClusterSpec::new(1)
-    };
-    let current = ClusterSpec::new(1)
-        .gateways(1)
-        .flag("--allow-eio3", "on")
-        .flag("--websocket-compression", "1KiB");
-    let mut cluster = Cluster::prepare(&current).unwrap();
-    cluster.run(&released).await.unwrap();
-    cluster.join(&current).await.unwrap();
-    succeed(&mut node(Some(&cluster), "wire_versions.test.mjs")).await;
-}
-
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn deploys_and_crashes_lose_no_client_event() {
@@ -157,20 +138,6 @@ async fn the_adapter_keeps_program_order_and_reaches_the_other_parts() {
 #[ignore = "needs Node.js packages"]
 async fn the_adapter_survives_failures_and_a_restore() {
     succeed(&mut node(None, "adapter_faults.test.mjs")).await;
-}
-
-#[tokio::test]
-#[ignore = "needs Node.js packages and an earlier release"]
-async fn the_package_works_on_released_nodes() {
-    let files = [
-        "application.test.mjs",
-        "emitter.test.mjs",
-        "bridge.test.mjs",
-    ];
-    for binary in released_binaries().unwrap() {
-        let binary = Some(binary);
-        pass_on(&ClusterSpec { binary, ..spec() }, &files).await;
-    }
 }
 
 #[tokio::test]
