@@ -59,7 +59,9 @@ impl Polling {
     /// On timeout, or when the status is not 200.
     pub async fn get(&mut self, within: Duration) -> Result<Vec<String>, WireError> {
         let addr = self.next_addr();
-        let body = expect_ok(http::get_within(addr, &self.path, within).await?)?;
+        // Without a stamp of its own, a poll is redirected.
+        let path = format!("{}&t=s{}", self.path, self.turn);
+        let body = expect_ok(http::get_within(addr, &path, within).await?)?;
         Ok(body.split(SEPARATOR).map(ToOwned::to_owned).collect())
     }
 

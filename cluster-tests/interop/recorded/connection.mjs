@@ -97,7 +97,10 @@ export class Connection {
   async #request(method, body) {
     const { target, headers } = this.#polling;
     const url = `http://${this.#address}${target}${this.#sid ? `&sid=${this.#sid}` : ""}`;
-    const [response] = await once(http.request(url, { method, headers }).end(body), "response");
+    const send = async (to) => (await once(http.request(to, { method, headers }).end(body), "response"))[0];
+    let response = await send(url);
+    // A poll without a stamp is redirected.
+    if (response.statusCode === 307) response = await send(new URL(response.resume().headers.location, url));
     const payload = await text(response);
     assert.equal(response.statusCode, 200, payload);
     return payload;

@@ -1,5 +1,5 @@
-//! CORS for the Engine.IO path (Fetch standard, "CORS protocol"). It only affects polling. The
-//! upper layer checks the origin of a WebSocket.
+//! CORS for the Engine.IO path (Fetch standard, "CORS protocol"). Browsers enforce it only for
+//! polling, so `credentials` protects a WebSocket.
 
 use std::time::Duration;
 

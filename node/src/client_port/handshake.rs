@@ -34,11 +34,12 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tracing::debug;
 
 use super::compression::Coding;
+use super::credentials::trusted_headers;
 use super::head_timer::TimedStream;
 use super::polling::{self, Owner};
 use super::respond::{self, RequestRejection, refused};
 use super::shared::{SessionPermit, Shared};
-use super::unknown_sids;
+use super::{stamps, unknown_sids};
 
 /// The transports that a request may use.
 const ENABLED: [Transport; 2] = [Transport::Polling, Transport::WebSocket];
@@ -128,8 +129,12 @@ async fn dispatch(
     let kind = request_kind(&request);
     match query.verify(kind, &ENABLED)? {
         Target::New { transport } => {
-            let first_stamp = stamp(&query, &request);
-            let handshake = Handshake::new(query.rest, request.headers(), remote);
+            let first_stamp = stamps::stamp(&query);
+            let handshake = Handshake::new(
+                query.rest,
+                &trusted_headers(&shared.http.cors, request.headers()),
+                remote,
+            );
             let kind = match handshake.is_eio3() {
                 // No Socket.IO 2 library uses offsets or close codes.
                 true => ClientKind::Other,
@@ -172,7 +177,10 @@ async fn dispatch(
                     }
                 },
                 (Transport::Polling, RequestKind::Get | RequestKind::Other) => {
-                    let stamp = stamp(&query, &request);
+                    let stamp = stamps::stamp(&query);
+                    if stamp.is_empty() && stamps::is_redirected(&request) {
+                        return Ok(stamps::redirect(&request, &sid));
+                    }
                     Box::pin(polling::handle(shared, owner, remote.ip(), stamp, request)).await
                 }
                 _ => Err(HandshakeError::BadRequest.into()),
@@ -201,17 +209,6 @@ fn client_kind<B>(shared: &Shared, request: &Request<B>, transport: Transport) -
         return ClientKind::Unjudged;
     }
     kind
-}
-
-/// Returns a text that a retry of this request would repeat, or an empty one. That is the `t`
-/// parameter, or else a proxy's request ID. A numeric `t` is a clock reading, which may repeat for
-/// a second, or for a 16 ms tick on Windows.
-fn stamp<B>(query: &Query, request: &Request<B>) -> String {
-    let own = query.get("t").filter(|stamp| stamp.parse::<f64>().is_err());
-    let of_proxy = || request.headers().get("x-request-id")?.to_str().ok();
-    let stamp = own.or_else(of_proxy);
-    let stamp = stamp.filter(|stamp| stamp.len() <= limits::STAMP_BYTES_MAX);
-    stamp.unwrap_or_default().to_owned()
 }
 
 /// Whether the request asks for JSONP polling, a feature of Engine.IO v3. Such a client could not

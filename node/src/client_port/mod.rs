@@ -13,7 +13,9 @@
 //! - `head_timer`: the timeout for request headers.
 //! - `waiting`: the memory of connections that wait for a request.
 //! - `handshake`: requests to the Engine.IO path, and WebSocket upgrades.
+//! - `credentials`: removes the cookies of foreign pages.
 //! - `polling`: polling GETs and POSTs.
+//! - `stamps`: makes a repeated poll recognizable.
 //! - `unknown_sids`: clients that keep polling an unknown session.
 //! - `respond`: plain-text and error responses.
 //! - `compression`: compressed polling responses.
@@ -36,9 +38,11 @@ mod addresses;
 mod head_timer;
 mod waiting;
 
+mod credentials;
 mod handshake;
 
 mod polling;
+mod stamps;
 
 mod unknown_sids;
 

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// One request, with the headers of some library, each with its end; the body of its answer.
+/// It follows the redirect of a poll.
 pub(crate) async fn request(
     address: SocketAddr,
     method: &str,
@@ -29,6 +30,9 @@ pub(crate) async fn request(
     let read = stream.read_to_string(&mut answer);
     timeout(LIMIT, read).await.expect("an answer").unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+    if let Some(query) = head.lines().find_map(|it| it.strip_prefix("location: ?")) {
+        return Box::pin(self::request(address, method, query, headers, "")).await;
+    }
     assert!(head.starts_with("HTTP/1.1 200 "), "{query}: {answer}");
     body.to_owned()
 }

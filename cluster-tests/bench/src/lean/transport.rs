@@ -69,7 +69,7 @@ impl Poller {
             _ => Http::open(&self.dialer, self.addr, "").await?,
         };
         self.requests += 1;
-        let target = format!("{}&t={}", self.target, self.requests);
+        let target = format!("{}&t=s{}", self.target, self.requests);
         match http.request(&target, body).await? {
             200 => http.body(heed).await?,
             status => return Err(io::Error::other(format!("long-polling got {status}"))),

@@ -133,7 +133,7 @@ async fn connect_by_polling(first: SocketAddr, second: SocketAddr) -> io::Result
     let sid = opened.split('"').nth(3).unwrap_or_default();
     let session = format!("{POLLING}&sid={sid}");
     body(http::post(second, &session, "40").await)?;
-    let connected = body(http::get(second, &session).await)?;
+    let connected = body(http::get(second, &format!("{session}&t=first")).await)?;
     if !connected.starts_with("40{") {
         return Err(io::Error::other(connected));
     }

@@ -160,8 +160,11 @@ impl Pump {
         let sid = format!("&sid={}", open["sid"].as_str().unwrap_or_default());
         let (is_pausing, pause) = (Cell::new(false), Notify::new());
         let gets = async {
+            let mut polls = 0_u64;
             while !is_pausing.get() {
-                for packet in self.http(&sid, None).await?.split(SEPARATOR) {
+                polls += 1;
+                let stamped = format!("{sid}&t=s{polls}");
+                for packet in self.http(&stamped, None).await?.split(SEPARATOR) {
                     self.incoming.send(Ok(packet.to_owned())).await?;
                 }
             }

@@ -28,8 +28,7 @@ use std::sync::{Arc, Weak};
 
 pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
-use http::Uri;
-use http::header::{AUTHORIZATION, COOKIE, HOST, ORIGIN};
+use http::header::{AUTHORIZATION, COOKIE};
 pub(crate) use identities::IdentityPrefixes;
 pub(crate) use key_files::{check_key_file, jwt_public_keys, jwt_secrets, jwt_signing_secret};
 use parking_lot::Mutex;
@@ -299,6 +298,8 @@ fn watch_keys(
     Watched::open(key, paths, read).map(Some)
 }
 
+/// The handshake header that names the cookies which the client port has removed.
+pub(crate) const REMOVED_COOKIES: &str = "roomcast-removed-cookies";
 /// The error code for a cookie that was sent by a page of another origin.
 const ORIGIN_FORBIDDEN: &str = "origin_forbidden";
 /// Query parameters in which clients commonly put a token.
@@ -328,10 +329,10 @@ pub(super) fn find_in_request(
         && let Some(token) = cookie_value(handshake, &cookie.name).and_then(bare_token)
         && !in_url.is_some_and(|(_, own)| handshake.is_eio3() && overrides_cookie(own, token))
     {
-        return match may_use_cookie(handshake, cookie) {
-            true => Ok(Some(token.to_owned())),
-            false => Err(origin_forbidden()),
-        };
+        return Ok(Some(token.to_owned()));
+    }
+    if in_url.is_none() && cookie.is_some_and(|cookie| was_removed(handshake, &cookie.name)) {
+        return Err(origin_forbidden());
     }
     match in_url {
         // A header without `Bearer` may hold other credentials, such as a proxy's password.
@@ -396,43 +397,10 @@ fn cookie_value<'a>(handshake: &'a Handshake, name: &str) -> Option<&'a str> {
     Some(value.trim_matches('"'))
 }
 
-/// Whether the page that opened the connection may authenticate with its user's cookie.
-///
-/// Browsers let any page open a WebSocket and attach the cookie to it. A request without `Origin`
-/// is not cross-origin: browsers omit the header only on same-origin requests.
-fn may_use_cookie(handshake: &Handshake, cookie: &TokenCookie) -> bool {
-    let Some(listed) = &cookie.origins else {
-        return true;
-    };
-    if !handshake.headers.contains_key(ORIGIN) {
-        return true;
-    }
-    let Some(origin) = handshake.header(ORIGIN.as_str()) else {
-        return false;
-    };
-    listed.iter().any(|own| own == origin) || is_same_origin(handshake, origin)
-}
-
-/// Whether `origin` matches the `Host` header. If a proxy sets `X-Forwarded-Proto`, the scheme must
-/// match too.
-fn is_same_origin(handshake: &Handshake, origin: &str) -> bool {
-    let (Ok(origin), Some(host)) = (origin.parse::<Uri>(), handshake.header(HOST.as_str())) else {
-        return false;
-    };
-    let (scheme, port) = match origin.scheme_str() {
-        Some("https") => ("https", ":443"),
-        Some("http") => ("http", ":80"),
-        _ => return false,
-    };
-    let forwarded = handshake.header("x-forwarded-proto").unwrap_or(scheme);
-    let forwarded = forwarded.split(',').next().unwrap_or_default().trim();
-    // Some proxies report `ws` or `wss`.
-    let is_same_scheme = forwarded == scheme || forwarded == scheme.replace("http", "ws");
-    let authority = origin
-        .authority()
-        .map_or("", |authority| authority.as_str());
-    let host = host.strip_suffix(port).unwrap_or(host);
-    is_same_scheme && authority.eq_ignore_ascii_case(host)
+/// Whether the client port has removed a cookie, because a page of another origin has sent it.
+fn was_removed(handshake: &Handshake, name: &str) -> bool {
+    let names = handshake.header(REMOVED_COOKIES);
+    names.is_some_and(|names| names.split("; ").any(|own| own == name))
 }
 
 fn origin_forbidden() -> VerifyError {

@@ -22,7 +22,8 @@ async fn fetch(port: &ClientPort, sid: &str, message: &str, headers: &str) -> (S
 }
 
 async fn fetch_from(port: &ClientPort, sid: &str, headers: &str) -> (String, Vec<u8>) {
-    let request = format!("GET {POLLING}&sid={sid} HTTP/1.1\r\nHost: a\r\n{headers}");
+    let stamp = super::polling::fresh_stamp();
+    let request = format!("GET {POLLING}&sid={sid}&{stamp} HTTP/1.1\r\nHost: a\r\n{headers}");
     let mut stream = connect(port, &request).await;
     let head = head(&mut stream).await;
     let length = head

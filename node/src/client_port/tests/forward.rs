@@ -6,6 +6,7 @@ use roomcast_engine::{Forwarded, RequestError, Sid};
 
 use super::moving::Way;
 use super::polling::{POLLING, answer, begin, begin_get, get, post, reply};
+use super::stamps::{follow, location};
 use super::*;
 
 /// The other node, until it is stopped.
@@ -80,24 +81,15 @@ async fn any_node_forwards_polling_requests_to_the_owner() {
 #[tokio::test]
 async fn a_retried_get_ends_the_session_instead_of_hiding_lost_packets() {
     let (owner, elsewhere, _other) = two();
-    for stamps in [["a1.5", "a1.5"], ["1764", "1764"], ["a", "b"]] {
-        let sid = begin(&owner).await;
-        let fetch = async |port: &ClientPort, stamp: &str, text: &str| {
-            assert_eq!(post(&owner, &sid, text).await, answer(200, "ok"));
-            let line = format!("GET {POLLING}&sid={sid}&t={stamp}");
-            let (status, body, _) = ask(port, &line, "Host: a\r\n").await;
-            (status, body)
-        };
-        let first = fetch(&elsewhere, stamps[0], "4lost").await;
-        assert_eq!(first, ("200".into(), "4lost".into()));
-        let second = fetch(&owner, stamps[1], "4next").await;
-        let expected = match stamps[0] {
-            "a1.5" => ("400".into(), UNKNOWN.into()),
-            // Some clients use a clock with a resolution of one second.
-            _ => ("200".into(), "4next".into()),
-        };
-        assert_eq!(second, expected, "{stamps:?}");
+    let sid = begin(&owner).await;
+    let mut last = String::new();
+    for text in ["4first", "4lost"] {
+        assert_eq!(post(&owner, &sid, text).await, answer(200, "ok"));
+        last = location(&elsewhere, &sid, "").await;
+        assert_eq!(follow(&elsewhere, &last).await, ("200".into(), text.into()));
     }
+    assert_eq!(post(&owner, &sid, "4next").await, answer(200, "ok"));
+    assert_eq!(follow(&owner, &last).await, ("400".into(), UNKNOWN.into()));
 }
 
 #[tokio::test]

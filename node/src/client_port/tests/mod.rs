@@ -9,6 +9,7 @@ mod polling;
 mod port;
 mod proxies;
 mod settings;
+mod stamps;
 mod table;
 mod upgrade;
 

@@ -28,7 +28,7 @@ async fn every_request_for_an_ended_session_gets_400() {
         assert_eq!(get(&port, &sid).await, answer(400, UNKNOWN));
     }
     let dotnet = format!(
-        "GET {POLLING}&sid={sid} HTTP/1.1\r\nHost: a\r\n\
+        "GET {POLLING}&sid={sid}&t=a HTTP/1.1\r\nHost: a\r\n\
          Content-Type: text/plain; charset=utf-8\r\nContent-Length: 0\r\n"
     );
     for count in 0..=limits::UNKNOWN_SID_ANSWERS_MAX {

@@ -94,7 +94,12 @@ async fn only_the_polling_handshake_sets_the_cookie() {
     assert!(head.contains(&line), "{head}");
     let session = port.engine().registry().sessions().remove(0);
     session.try_push(&Frames::text("4a".into())).unwrap();
-    let (_, _, head) = ask(&port, &format!("GET {POLLING}&sid={sid}"), "Host: a\r\n").await;
+    let (_, _, head) = ask(
+        &port,
+        &format!("GET {POLLING}&sid={sid}&t=a"),
+        "Host: a\r\n",
+    )
+    .await;
     assert!(!head.contains("set-cookie"), "{head}");
     let request = format!("GET /socket.io/?EIO=4&transport=websocket HTTP/1.1\r\n{UPGRADE}");
     let head = head_of(&port, &request).await;
@@ -317,4 +322,36 @@ async fn a_bundle_is_compressed_and_may_be_missing() {
         error.ends_with("socket.io.js: larger than 4194304 bytes"),
         "{error}"
     );
+}
+
+#[tokio::test]
+async fn no_transport_passes_the_cookies_of_a_foreign_page_on() {
+    let upper = Arc::new(Upper::default());
+    let config = EngineConfig::standard();
+    let engine = Arc::new(Engine::new(5, config, Entropy::from_seed(9), upper.clone()));
+    let port = port_speaking(
+        HttpSettings::standard(),
+        engine,
+        upper.clone(),
+        (9, 9),
+        None,
+    );
+    for (origin, cookie) in [("http://a", Some("a=1")), ("http://b", None)] {
+        for (transport, headers) in [("polling", "Host: a\r\n"), ("websocket", UPGRADE)] {
+            let line = format!("GET /socket.io/?EIO=4&transport={transport} HTTP/1.1");
+            let request = format!("{line}\r\n{headers}Origin: {origin}\r\nCookie: a=1\r\n");
+            let mut stream = connect(&port, &request).await;
+            head(&mut stream).await;
+            let opened = || upper.handshakes.lock().pop();
+            let handshake = soon(async {
+                loop {
+                    match opened() {
+                        Some(handshake) => break handshake,
+                        None => tokio::task::yield_now().await,
+                    }
+                }
+            });
+            assert_eq!(handshake.await.header("cookie"), cookie, "{transport}");
+        }
+    }
 }

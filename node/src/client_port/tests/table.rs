@@ -182,7 +182,7 @@ async fn polling_responses_match_the_expected_bytes() {
                  content-length: 2\n\nok",
             ),
             (
-                "GET /socket.io/?EIO=4&transport=polling&b64=1&sid=SID HTTP/1.1\nHost: a\n\n",
+                "GET /socket.io/?EIO=4&transport=polling&b64=1&sid=SID&t=a HTTP/1.1\nHost: a\n\n",
                 "HTTP/1.1 200 OK\ncontent-type: text/plain; charset=UTF-8\n\
                  cache-control: no-store\ncontent-length: 11\n\n4a\x1e4b\x1ebAQI=",
             ),
@@ -210,7 +210,7 @@ async fn polling_responses_match_the_expected_bytes() {
                  connection: close\ncontent-length: 0\n\n",
             ),
             (
-                "GET /socket.io/?EIO=4&transport=polling&sid=SID HTTP/1.1\nHost: a\n\n",
+                "GET /socket.io/?EIO=4&transport=polling&sid=SID&t=b HTTP/1.1\nHost: a\n\n",
                 "HTTP/1.1 200 OK\ncontent-type: text/plain; charset=UTF-8\n\
                  cache-control: no-store\ncontent-length: 2\n\n4c",
             ),
@@ -221,7 +221,7 @@ async fn polling_responses_match_the_expected_bytes() {
                  connection: close\ncontent-length: 0\n\n",
             ),
             (
-                "GET /socket.io/?EIO=4&transport=polling&sid=SID HTTP/1.1\nHost: a\n\n",
+                "GET /socket.io/?EIO=4&transport=polling&sid=SID&t=c HTTP/1.1\nHost: a\n\n",
                 "HTTP/1.1 400 Bad Request\ncontent-type: application/json\n\
                  cache-control: no-store\nconnection: close\ncontent-length: 41\n\n\
                  {\"code\":1,\"message\":\"Session ID unknown\"}",
@@ -280,7 +280,8 @@ async fn a_polling_session_without_a_namespace_ends_at_the_connect_timeout() {
     let (port, _) = port_of(config, 10, 10);
     let started = tokio::time::Instant::now();
     let sid = begin(&port).await;
-    let get = format!("GET /socket.io/?EIO=4&transport=polling&sid={sid} HTTP/1.1\nHost: a\n\n");
+    let get =
+        format!("GET /socket.io/?EIO=4&transport=polling&sid={sid}&t=a HTTP/1.1\nHost: a\n\n");
     let answered = whole(&port, &get, &sid).await;
     assert!(answered.ends_with(r#""Session ID unknown"}"#), "{answered}");
     assert!(started.elapsed() >= Duration::from_millis(190));

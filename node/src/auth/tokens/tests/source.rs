@@ -93,75 +93,11 @@ fn a_token_in_the_url_is_rejected_unless_there_is_another() {
 }
 
 #[test]
-fn a_cookie_is_accepted_from_the_same_origin_and_from_listed_origins() {
-    const FORWARDED: &str = "x-forwarded-proto";
-    let own = ("host", "chat.example");
-    for (headers, is_good) in [
-        (&[own, ("origin", "https://chat.example")][..], true),
-        (&[own, ("origin", "http://chat.example")], true),
-        (&[own, ("origin", "https://app.example")], true),
-        (&[own], true),
-        (
-            &[
-                ("host", "chat.example:443"),
-                ("origin", "https://chat.example"),
-            ],
-            true,
-        ),
-        (
-            &[("host", "[::1]:3000"), ("origin", "http://[::1]:3000")],
-            true,
-        ),
-        (
-            &[own, ("origin", "https://chat.example"), (FORWARDED, "wss")],
-            true,
-        ),
-        (
-            &[
-                own,
-                ("origin", "https://chat.example"),
-                (FORWARDED, "https, http"),
-            ],
-            true,
-        ),
-        (
-            &[own, ("origin", "http://chat.example"), (FORWARDED, "https")],
-            false,
-        ),
-        (&[own, ("origin", "https://evil.example")], false),
-        (
-            &[own, ("origin", "https://chat.example.evil.example")],
-            false,
-        ),
-        (&[own, ("origin", "https://chat.example:8443")], false),
-        (&[own, ("origin", "https://sub.chat.example")], false),
-        (&[own, ("origin", "null")], false),
-        (&[own, ("origin", "")], false),
-        (&[("origin", "https://chat.example")], false),
-    ] {
-        let headers = [headers, &[("cookie", "session=\"t\"")]].concat();
-        let found = find_in(&json!({}), &[], &headers);
-        assert_eq!(found == "t", is_good, "{headers:?}: {found}");
-        assert!(
-            is_good || found.starts_with("origin_forbidden: "),
-            "{found}"
-        );
-        // A client that sends its own token does not need the cookie.
-        assert_eq!(find_in(&json!({ "token": "own" }), &[], &headers), "own");
-    }
-}
-
-#[test]
-fn in_development_a_configured_cookie_is_accepted_from_any_origin() {
-    let headers = [
-        ("host", "localhost:3000"),
-        ("origin", "http://localhost:5173"),
-        ("cookie", "session=t"),
-    ];
-    let came = handshake(&[], &headers);
-    let found = find_in_request(&json!({}), &came, Some(&cookie(None)));
-    assert_eq!(found, Ok(Some("t".to_owned())));
-    assert_eq!(find_in_request(&json!({}), &came, None), Ok(None));
+fn a_client_is_told_that_its_cookie_was_removed_unless_it_has_another_token() {
+    let removed = [(REMOVED_COOKIES, "theme; session")];
+    assert!(find_in(&json!({}), &[], &removed).starts_with("origin_forbidden: "));
+    assert_eq!(find_in(&json!({ "token": "own" }), &[], &removed), "own");
+    assert_eq!(find_in(&json!({}), &[], &[(REMOVED_COOKIES, "theme")]), "");
 }
 
 #[test]
