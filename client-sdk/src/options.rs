@@ -71,7 +71,8 @@ pub struct SocketOptions {
     /// The server retains its events until they are acknowledged, within the limits for
     /// subscribers. A subscriber starts at the position of its first connect. After each connect,
     /// [`Connected::resume`](crate::Connected::resume) reports where it continues or why it
-    /// restarts. `"end": true` in `auth` removes the subscriber.
+    /// restarts. `"end": true` in `auth` removes the subscriber. Without a store, a new subscriber
+    /// begins with a [`Gap`](crate::Gap), because it looks like one that has expired.
     pub subscriber: Option<String>,
     /// When an event counts as handled.
     pub acknowledgement: Acknowledgement,

@@ -148,6 +148,7 @@ impl SocketCore {
             auth.entry("ack").or_insert("manual".into());
         }
         if let Some(subscriber) = options.subscriber {
+            auth.entry("ack").or_insert("received".into());
             auth.entry("subscriber").or_insert(subscriber.into());
         }
         let state = State {

@@ -142,7 +142,9 @@ impl SubscriptionBuilder {
         } = self;
         let mut checkpoint = stored.unwrap_or_else(|| Checkpoint::new(self.namespace, self.after));
         checkpoint.set_rooms(&self.rooms, settings.providers.keys().cloned().collect());
-        settings.expects_session = options.resume.is_some();
+        // Only a store can tell a new subscriber from one that the server has forgotten.
+        settings.expects_session =
+            options.resume.is_some() || options.subscriber.is_some() && settings.store.is_none();
         options.resume = checkpoint.token().or(options.resume);
         // Within this process, an event is never delivered twice, whatever the server is told.
         let acknowledgement = std::mem::take(&mut options.acknowledgement);

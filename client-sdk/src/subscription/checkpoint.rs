@@ -131,7 +131,7 @@ impl Checkpoint {
         self.plain.is_joined() && self.token_rooms.values().all(Position::is_joined)
     }
 
-    /// `expects_session` is true if the application supplied a resume token.
+    /// `expects_session` is true if even a new checkpoint may have had a session.
     pub(super) fn on_connected(
         &mut self,
         now: &Connected,

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 
 use futures_util::FutureExt;
-use futures_util::future::{self, BoxFuture};
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use crate::subscription::{Gap, Message, Subscription, SubscriptionError};
@@ -15,6 +15,7 @@ pub type HandlerResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 type Call<'a> = BoxFuture<'a, HandlerResult>;
 /// Gives the message back if its arguments do not match.
 type Typed<'a> = Box<dyn FnMut(Message) -> Result<Call<'a>, Box<Message>> + Send + 'a>;
+type Fallback<'a> = Box<dyn FnMut(Message) -> Call<'a> + Send + 'a>;
 
 /// Async functions for the events of a [`Subscription`]. They run one at a time, in order.
 ///
@@ -34,7 +35,7 @@ type Typed<'a> = Box<dyn FnMut(Message) -> Result<Call<'a>, Box<Message>> + Send
 pub struct Handlers<'a> {
     on_gap: Box<dyn FnMut(Gap) -> Call<'a> + Send + 'a>,
     by_name: HashMap<String, Typed<'a>>,
-    fallback: Box<dyn FnMut(Message) -> Call<'a> + Send + 'a>,
+    fallback: Option<Fallback<'a>>,
 }
 
 impl<'a> Handlers<'a> {
@@ -46,15 +47,15 @@ impl<'a> Handlers<'a> {
         Self {
             on_gap: Box::new(move |gap| on_gap(gap).boxed()),
             by_name: HashMap::new(),
-            fallback: Box::new(|_| future::ok(()).boxed()),
+            fallback: None,
         }
     }
 
     /// Sets the handler for an event name. `T` is a tuple of the arguments, as for
     /// [`Event::decode`](crate::Event::decode).
     ///
-    /// An event with other arguments is logged as a warning and goes to the fallback, so that a
-    /// publisher cannot stop the application.
+    /// An event with other arguments goes to the fallback. Without a fallback, it is a [`Gap`]. It
+    /// counts as handled even if the gap's handler fails, so that it cannot block the application.
     pub fn on<T, F>(
         mut self,
         name: &str,
@@ -75,12 +76,13 @@ impl<'a> Handlers<'a> {
         self
     }
 
-    /// Sets the handler for events that no other handler accepts. By default, they are skipped.
+    /// Sets the handler for events that no other handler accepts. By default, an event whose name
+    /// has no handler is skipped.
     pub fn fallback<F>(mut self, mut handler: impl FnMut(Message) -> F + Send + 'a) -> Self
     where
         F: Future<Output = HandlerResult> + Send + 'a,
     {
-        self.fallback = Box::new(move |message| handler(message).boxed());
+        self.fallback = Some(Box::new(move |message| handler(message).boxed()));
         self
     }
 
@@ -91,17 +93,36 @@ impl<'a> Handlers<'a> {
     /// handler is not saved as handled, so it is delivered again after a restart.
     pub async fn run(mut self, mut subscription: Subscription) -> Result<(), SubscriptionError> {
         while let Some(item) = subscription.recv().await {
-            let call = match item {
-                Ok(message) => match self.by_name.get_mut(&message.name) {
-                    Some(handler) => {
-                        handler(message).unwrap_or_else(|other| (self.fallback)(*other))
-                    }
-                    None => (self.fallback)(message),
-                },
-                Err(SubscriptionError::Gap(gap)) => (self.on_gap)(gap),
+            let message = match item {
+                Ok(message) => message,
+                Err(SubscriptionError::Gap(gap)) => {
+                    let call = (self.on_gap)(gap);
+                    call.await.map_err(SubscriptionError::Handler)?;
+                    continue;
+                }
                 Err(error) => return Err(error),
             };
-            call.await.map_err(SubscriptionError::Handler)?;
+            let handler = self.by_name.get_mut(&message.name);
+            let has_handler = handler.is_some();
+            let accepted = match handler {
+                Some(handler) => handler(message),
+                None => Err(Box::new(message)),
+            };
+            let result = match (accepted, &mut self.fallback) {
+                (Ok(call), _) => call.await,
+                (Err(message), Some(fallback)) => fallback(*message).await,
+                (Err(_), None) if has_handler => {
+                    let gap = Gap {
+                        reason: "unexpected_arguments".to_owned(),
+                        rooms_complete: false,
+                    };
+                    let result = (self.on_gap)(gap).await;
+                    subscription.commit().await?;
+                    result
+                }
+                (Err(_), None) => Ok(()),
+            };
+            result.map_err(SubscriptionError::Handler)?;
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(super) struct Settings {
     pub(super) unsaved_max: usize,
     /// Whether a save also acknowledges the events to the server.
     pub(super) sends_acks: bool,
-    /// Whether the application supplied a resume token.
+    /// Whether the first connect is a gap unless it recovers a session.
     pub(super) expects_session: bool,
     /// How many events of each room a join without a starting point replays.
     pub(super) last: u32,

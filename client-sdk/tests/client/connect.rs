@@ -38,7 +38,7 @@ async fn namespaces_share_one_connection_and_each_sends_its_own_auth() {
         "/socket.io/?EIO=4&transport=websocket&roomcast=1&recovery=1"
     );
     peer.expect("40").await;
-    peer.expect(r#"40/chat,{"recovery":false,"subscriber":"s","token":"t"}"#)
+    peer.expect(r#"40/chat,{"ack":"received","recovery":false,"subscriber":"s","token":"t"}"#)
         .await;
     peer.send(r#"40/chat,{"sid":"c"}"#).await;
     peer.send(r#"40{"sid":"r","pid":"p"}"#).await;

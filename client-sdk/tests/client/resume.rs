@@ -233,7 +233,7 @@ async fn a_durable_subscriber_starts_from_its_offset_without_a_pid() {
         ..SocketOptions::default()
     };
     let (server, _client, _socket, mut inbox) = start(subscriber).await;
-    let connect = r#"40{"offset":"e.1.0","subscriber":"billing"}"#;
+    let connect = r#"40{"ack":"received","offset":"e.1.0","subscriber":"billing"}"#;
     let reply = r#"40{"sid":"s","pid":"p","resume":{"ok":true,"from":"e.1.0"}}"#;
     server.accept_connect(connect, reply).await;
     assert!(connected(&mut inbox).await.recovered);

@@ -190,6 +190,30 @@ async fn a_replay_whose_verdict_never_arrived_counts_as_incomplete() {
 }
 
 #[tokio::test]
+async fn an_event_with_other_types_is_a_gap_and_does_not_block_a_restart() {
+    let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
+    let open = || {
+        let store = FileStore::open(folder.path().join("position")).unwrap();
+        let builder = client_of(&server).subscribe("/").rooms(["r"]);
+        builder.store(store).open()
+    };
+    let (_, events) = open().await.unwrap();
+    let handlers = Handlers::new(|gap| async { Err(gap.into()) })
+        .on("e", |_: (u32,), _| future::ready(Ok(())));
+    let script = async {
+        let mut peer = accept(&server, NAMED, "p").await;
+        peer.exchange(JOIN, JOINED).await;
+        peer.send(&logged("true", "r", "e.2.0", "e.2.0")).await;
+        peer
+    };
+    let (ended, _peer) = tokio::join!(handlers.run(events), script);
+    let error = ended.unwrap_err().to_string();
+    assert!(error.contains("unexpected_arguments"), "{error}");
+    let _restarted = open().await.unwrap();
+    accept(&server, &resume("p", "e.2.0"), "p").await;
+}
+
+#[tokio::test]
 async fn a_restart_continues_with_the_event_whose_handler_failed() {
     let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
     let path = folder.path().join("position");

@@ -69,6 +69,8 @@ async fn a_second_subscriber_ends_the_first_and_gets_its_unhandled_events() {
             )
         };
         let (socket, mut first) = subscriber().await;
+        // Without a store, the subscriber may have existed before.
+        assert_eq!(gap(&mut first).await.reason, "unknown");
         say(&socket, "r", "handled").await;
         message(&mut first).await;
         first.commit().await.unwrap();

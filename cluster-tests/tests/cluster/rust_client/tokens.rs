@@ -215,6 +215,7 @@ async fn another_user_continues_after_a_gap_without_the_previous_status() {
             let user = ["ada", "bob"][calls.fetch_add(1, Ordering::Relaxed) % 2];
             future::ready(Ok::<_, String>(json!({"identity": user})))
         });
+        let is_subscriber = subscriber.is_some();
         let options = SocketOptions {
             subscriber,
             ..SocketOptions::default()
@@ -222,6 +223,9 @@ async fn another_user_continues_after_a_gap_without_the_previous_status() {
         let client = connect();
         let builder = client.subscribe("/").auth(auth).options(options);
         let (socket, mut events) = ready(builder.rooms(["r"]).status("ada")).await;
+        if is_subscriber {
+            assert_eq!(gap(&mut events).await.reason, "unknown");
+        }
         for (previous, is_deliberate) in [("ada", false), ("bob", true)] {
             if is_deliberate {
                 socket.disconnect();
