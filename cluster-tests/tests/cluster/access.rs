@@ -157,7 +157,12 @@ async fn a_false_placeholder_never_shares_a_history_page_with_attachments() {
     ];
     for argument in pages.iter().flatten() {
         let args = std::slice::from_ref(argument);
-        session.publish(json!("lobby"), "e", args).await.unwrap();
+        // Only the server can publish the key of placeholders.
+        if session.publish(json!("lobby"), "e", args).await.is_err() {
+            let body = json!({ "rooms": ["lobby"], "event": "e", "args": args }).to_string();
+            let status = post(cluster.addrs[0].api, "/v1/publish", "accept: */*", &body);
+            assert_eq!(status.await, 200, "{body}");
+        }
     }
     let mut options = json!({ "last": 20 });
     for (expected, number) in pages.iter().zip(1..) {

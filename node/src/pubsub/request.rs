@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
-use roomcast_proto::socketio::{args, plain, tree};
+use roomcast_proto::socketio::{args, libraries, plain, tree};
 use roomcast_state::{AFTER_KEYS_MAX, Feature, KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -11,9 +11,6 @@ use serde_json::Value;
 use super::reply::{Code, Refusal};
 use crate::socketio::{Audience, Event, EventClass, Socket, Target, UnloggedClass};
 use crate::spelling::{self, Name, Names};
-
-/// The maximum JSON depth of a published event.
-const EVENT_DEPTH_MAX: usize = 100;
 
 /// Reads argument `index`. An absent argument and `null` are equivalent.
 pub(crate) fn argument<T: DeserializeOwned>(
@@ -212,8 +209,14 @@ impl Publish {
             return Err(Refusal::invalid("a target room is missing or empty"));
         }
         let Name(named) = required(&event, 1, "the event's name")?;
-        let event_json = args::check_event(&args::join(&event.args[1..]), EVENT_DEPTH_MAX)
-            .map_err(|error| Refusal::invalid(format!("the event {named:?}: {error}")))?;
+        let invalid = |error: &dyn std::fmt::Display| {
+            Refusal::invalid(format!("the event {named:?}: {error}"))
+        };
+        let event_json = args::check_event(&args::join(&event.args[1..]), usize::MAX)
+            .map(plain::without_lone_surrogates)
+            .map_err(|error| invalid(&error))?;
+        libraries::check_event(&named, &event_json, event.attachments.len())
+            .map_err(|error| invalid(&error))?;
         Ok(Self {
             target: Target {
                 rooms: Audience::Rooms(rooms),

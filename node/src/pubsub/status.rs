@@ -1,7 +1,7 @@
 //! The `status` event, with which a client sets its own unverified entry in member lists.
 
 use bytes::Bytes;
-use roomcast_proto::socketio::{args, plain};
+use roomcast_proto::socketio::{args, libraries, plain};
 use roomcast_types::limits::{STATUS_BYTES_MAX, STATUS_DEPTH_MAX};
 use serde::Deserialize;
 
@@ -53,11 +53,8 @@ fn read(event: &Event) -> Result<Bytes, Refusal> {
     }
     // These values could break the parser of a client that lists the members.
     args::check_array(&format!("[{text}]").into(), STATUS_DEPTH_MAX + 1).map_err(|_| too_deep())?;
-    if text.contains(r#""_placeholder":"#) {
-        return Err(Refusal::invalid(
-            "the status must not contain binary data or the key _placeholder",
-        ));
-    }
+    libraries::check_member_data(text.as_bytes())
+        .map_err(|error| Refusal::invalid(format!("the status: {error}")))?;
     Ok(text.to_owned().into())
 }
 

@@ -117,6 +117,18 @@ const REFUSALS: &[(&str, &str, &str)] = &[
         "the event \"connect\"",
     ),
     (r#"["publish","r","disconnecting"]"#, "invalid", "reserved"),
+    (
+        r#"["publish","r","__disconnect_final"]"#,
+        "invalid",
+        "python",
+    ),
+    (r#"["publish","r","e",1e999]"#, "invalid", "send a string"),
+    (
+        r#"["publish",{"rooms":"r","volatile":true},"e",{"a":1,"a":2}]"#,
+        "invalid",
+        "a repeated key",
+    ),
+    (r#"["status",{"a":1,"a":2}]"#, "invalid", "a repeated key"),
     (r#"["ack"]"#, "invalid", "the offset is missing"),
     (r#"["ack","1.2"]"#, "invalid", "the offset \"1.2\""),
     (r#"["ack","zzzz.1.0"]"#, "invalid", "belongs to another log"),
@@ -469,12 +481,12 @@ async fn an_unpaired_surrogate_is_handled_consistently() {
     let name = "Ada \u{fffd}";
     assert_eq!(members["members"][0]["identity"], name);
     assert_eq!(members["members"][0]["data"], json!({ "nick": name }));
-    // The payload is forwarded unchanged.
     wire.send(&format!(r#"42["publish",{cut},{cut},{cut}]"#))
         .await;
     let event = wire.next().await;
-    assert!(event.starts_with(&format!("42[{cut},{cut},")), "{event}");
     wire.send(&format!(r#"421["history",{cut}]"#)).await;
+    let cut = json!(name);
+    assert!(event.starts_with(&format!("42[{cut},{cut},")), "{event}");
     let history = wire.next().await;
     assert!(
         history.contains(&format!(r#""event":{cut},"args":[{cut}]"#)),

@@ -10,6 +10,7 @@
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
 //! - [`tree`]: builds a `Value` from a client's JSON, within a limit.
+//! - [`libraries`]: the limits and reserved names of client libraries.
 //! - `shape`: the length and the depth of a payload, which some parsers limit.
 //! - [`v2`]: the packets in which Socket.IO 2 differs.
 //! - `json`: validation and tokens.
@@ -24,6 +25,7 @@ pub mod decode;
 pub mod encode;
 pub mod envelope;
 mod json;
+pub mod libraries;
 mod mark;
 mod msgpack;
 pub mod packet;

@@ -4,10 +4,12 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::json::{self, Token, Tokens};
+use super::libraries::INTEGER_BYTES_MAX;
 use super::mark::Mark;
 use super::tree;
 
@@ -43,8 +45,6 @@ pub fn plain(text: &str) -> Cow<'_, str> {
 #[must_use]
 pub fn compact(text: &[u8]) -> Option<Box<RawValue>> {
     const DEPTH_MAX: usize = 127;
-    /// python-engineio rejects a whole packet that has a longer integer.
-    const NUMBER_BYTES_MAX: usize = 100;
 
     let text = std::str::from_utf8(text).ok()?;
     json::check(text, DEPTH_MAX).ok()?;
@@ -62,7 +62,7 @@ pub fn compact(text: &[u8]) -> Option<Box<RawValue>> {
         let read = read.trim_start_matches(',').trim_ascii_start();
         let is_kept = match token {
             Token::String(string) => !string.contains('\\'),
-            _ => read.len() <= NUMBER_BYTES_MAX,
+            _ => read.len() <= INTEGER_BYTES_MAX,
         };
         match is_kept {
             true => written.push_str(read),
@@ -70,6 +70,24 @@ pub fn compact(text: &[u8]) -> Option<Box<RawValue>> {
         }
     }
     RawValue::from_string(written).ok()
+}
+
+/// Replaces each lone surrogate with U+FFFD. JavaScript writes one for a text that was cut within
+/// an emoji, and the C++ and Rust clients discard the whole packet.
+#[must_use]
+pub fn without_lone_surrogates(json: Bytes) -> Bytes {
+    let text = std::str::from_utf8(&json).unwrap_or_default();
+    if !text.contains("\\u") {
+        return json;
+    }
+    let in_strings = |token: Token<'_>| match token {
+        Token::String(_) => readable(token),
+        _ => None,
+    };
+    match rewritten(text, in_strings) {
+        Cow::Owned(text) => text.into(),
+        Cow::Borrowed(_) => json,
+    }
 }
 
 /// Removes the members that were `undefined`, as `JSON.stringify` does.

@@ -26,8 +26,8 @@ pub(super) const SHAPES: [Shape; 7] = [
     Shape::Binary,
 ];
 
-/// The nesting of a deep value, which leaves room for its envelope within the limit of 100.
-pub(super) const DEPTH: usize = 90;
+/// The nesting of a deep value, which leaves room for its envelope within a client's limit of 60.
+pub(super) const DEPTH: usize = 56;
 
 impl Shape {
     /// A value of about `bytes` bytes and `depth` levels at most. Binary data becomes text.

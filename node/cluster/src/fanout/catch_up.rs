@@ -103,9 +103,6 @@ impl CatchUp {
                 Err(Interrupted::Full(bytes)) => bytes,
                 // Boxed, because few replays wait for their client.
                 Err(Interrupted::Unconfirmed) => Box::pin(caution.confirm()).await.map(|()| 0)?,
-                Err(Interrupted::HoldsSuspect) => {
-                    Box::pin(caution.send_suspects()).await.map(|()| 0)?
-                }
                 Err(Interrupted::Unreadable) => {
                     let since = unreadable_since.insert(since.unwrap_or_else(Instant::now));
                     if since.elapsed() >= UNREADABLE_WAIT_MAX {
@@ -205,9 +202,7 @@ impl CatchUp {
         caution: &mut Caution,
     ) -> Result<(), Interrupted> {
         for event in events {
-            if session.is_excepted(&event.except, event.position)
-                || self.socket.would_mistake(&event)
-            {
+            if session.is_excepted(&event.except, event.position) {
                 continue;
             }
             let own = self
@@ -261,8 +256,7 @@ impl CatchUp {
         let mut rest = page.positions.as_slice();
         while !rest.is_empty() {
             for event in self.read(&mut rest).await? {
-                let rooms = session.replayed_rooms(join, &event);
-                let Some(rooms) = rooms.filter(|_| !socket.would_mistake(&event)) else {
+                let Some(rooms) = session.replayed_rooms(join, &event) else {
                     continue;
                 };
                 let at = replayed_offset(self.replica.epoch(), point(event.position));

@@ -111,18 +111,6 @@ impl Caution {
         Err(Interrupted::Unconfirmed)
     }
 
-    /// Sends the held unlogged events between two round trips.
-    ///
-    /// # Errors
-    /// [`Interrupted::Stopped`].
-    pub(super) async fn send_suspects(&mut self) -> Result<(), Interrupted> {
-        self.confirm().await?;
-        self.socket.send_suspects();
-        self.confirm().await?;
-        self.socket.note_lenient_parser();
-        Ok(())
-    }
-
     /// Waits until the client has read all that it was sent.
     ///
     /// # Errors

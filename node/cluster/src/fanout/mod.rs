@@ -41,7 +41,6 @@ use crate::propose::result::{OperationError, result_of};
 use crate::replica::offset;
 use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
-use crate::socket::library_events::imitates_library;
 use crate::socket::meta::MetaView;
 use crate::socket::parser_limits::may_exceed_parser;
 use crate::socket::payloads::LoggedPayloads;
@@ -432,15 +431,14 @@ impl<S: SocketHooks> Fanout<S> {
         let mut encoded = Encoded::new(event, epoch, self.parser, &self.progress.payloads);
         let mut delivered = 0_u64;
         let began = Instant::now();
-        let is_special = event.is_omitted() || imitates_library(event);
+        let is_omitted = event.is_omitted();
         let is_suspect = LazyCell::new(|| event.request.is_none() && may_exceed_parser(event));
         self.index.each_target(
             event,
-            |recipient @ Recipient { socket, .. }| match is_special {
+            |recipient @ Recipient { socket, .. }| match is_omitted {
                 // The catch-up decides for each socket.
                 _ if *is_suspect && socket.may_reject_suspect() => socket.miss(event.position),
-                true if event.is_omitted() => socket.miss(event.position),
-                true if socket.session.sid().is_eio3() => {}
+                true => socket.miss(event.position),
                 false if socket.meta.is_none() => {
                     delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
                 }
@@ -460,21 +458,14 @@ impl<S: SocketHooks> Fanout<S> {
         let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
         let began = Instant::now();
-        let is_imitation = imitates_library(&event);
         let is_suspect = LazyCell::new(|| may_exceed_parser(&event));
         self.index
             .each_target(&event, |recipient @ Recipient { socket, .. }| {
-                if is_imitation && socket.session.sid().is_eio3() {
-                    return;
-                }
                 if let Some(view) = recipient.view() {
                     stamped.view = view;
                 }
                 match class {
-                    _ if *is_suspect && socket.has_strict_parser() => dropped += 1,
-                    _ if *is_suspect && socket.may_reject_suspect() => {
-                        socket.hold_suspect(&stamped)
-                    }
+                    _ if *is_suspect && socket.may_reject_unlogged(&event) => dropped += 1,
                     // The socket counts its own drops, because it may buffer the event instead.
                     UnloggedClass::Transient => {
                         delivered += u64::from(socket.deliver_transient(&mut stamped))

@@ -86,8 +86,6 @@ pub(super) struct Backlog {
     pub(super) early: ReorderBuffer,
     /// Events that are sent when the socket becomes live.
     pub(super) transients: HeldTransients,
-    /// Whether the client's parser may reject one of those events.
-    pub(super) has_suspect: bool,
 }
 
 impl Delivery {

@@ -301,19 +301,6 @@ impl LocalSocket {
         }
     }
 
-    /// Leaves an unlogged event that the client's parser may reject to a catch-up, which sends it
-    /// after the client has confirmed all logged events.
-    pub(crate) fn hold_suspect(self: &Arc<Self>, event: &Stamped) {
-        let delivery = &mut *self.delivery.lock();
-        if delivery.is_live() {
-            self.start_catch_up(delivery);
-        }
-        if let Mode::CatchingUp(backlog) = &mut delivery.mode {
-            backlog.transients.hold(event);
-            backlog.has_suspect = true;
-        }
-    }
-
     /// The position up to which all of the socket's events were put into the outbox.
     #[must_use]
     pub fn delivered(&self) -> Position {

@@ -18,7 +18,6 @@
 //! - `encoded`: encodes an event once for all sockets.
 //! - `payloads`: lets the different frames of a large event share its payload.
 //! - `meta`: the metadata argument, and which sockets see senders.
-//! - `library_events`: the events that Socket.IO 2 clients must not receive.
 //! - `unlogged`: transient, volatile and local events.
 //! - `queue_shares`: divides a queue of these events among their senders.
 //!
@@ -37,7 +36,6 @@ mod channel;
 mod delivery;
 mod disconnect;
 pub(crate) mod encoded;
-pub(crate) mod library_events;
 mod local;
 pub(crate) mod meta;
 mod notices;

@@ -1,8 +1,9 @@
 //! The default limits of the JavaScript client's parser, `socket.io-parser` 4.2.8.
 //!
-//! The parser closes the connection at a packet that exceeds them. An application can raise them,
-//! so they only make an event suspect (see `trials`). They apply to the finished packet, with its
-//! offset, its metadata, or the history page around it.
+//! The parser closes the connection at a packet that exceeds them. They apply to the finished
+//! packet, with its offset, its metadata, or the history page around it. Only the server can
+//! publish such an event. An application can raise the limits, so a logged one is only suspect (see
+//! `trials`). An unlogged one is dropped, because nothing would remember its failure.
 //!
 //! The library buffers the events that precede a rejected packet in the same read, without
 //! advancing its offset. After a resume, it would handle them twice. A suspect event therefore
@@ -10,16 +11,14 @@
 
 use std::sync::atomic::Ordering;
 
+use roomcast_proto::socketio::libraries::{
+    BINARY_DEPTH_MAX, ELEMENTS_MAX, LEVELS_AROUND_DATA, LEVELS_AROUND_EVENT,
+};
 use roomcast_proto::socketio::{Limits, Parser, shape};
 use roomcast_state::Event;
 use roomcast_types::ids::Position;
 
 use super::LocalSocket;
-
-/// The most elements in the array of an event, including its name.
-const ELEMENTS_MAX: usize = 100;
-/// The most levels of nesting in a packet with attachments.
-const BINARY_DEPTH_MAX: usize = 100;
 
 /// How an event reaches a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +37,7 @@ pub fn is_too_deep(event: &Event, place: Place, shows_sender: bool) -> bool {
     // The levels around the event's array, and around the sender's data.
     let (around_event, around_data) = match place {
         Place::InOrder | Place::Join(_) => (0, 3),
-        Place::History => (4, 5),
+        Place::History => (LEVELS_AROUND_EVENT, LEVELS_AROUND_DATA),
     };
     shape::is_deeper(&event.event, BINARY_DEPTH_MAX - around_event)
         || shows_sender
@@ -70,8 +69,16 @@ impl LocalSocket {
 
     /// Whether a suspect event may break this connection, and be followed by a resume.
     pub(crate) fn may_reject_suspect(&self) -> bool {
-        self.resumable
-            && self.may_have_parser_limits()
+        self.resumable && self.may_be_strict()
+    }
+
+    /// Whether an unlogged event may break this connection.
+    pub(crate) fn may_reject_unlogged(&self, event: &Event) -> bool {
+        self.may_be_strict() && self.exceeds_parser(event, Place::InOrder, self.meta.is_some())
+    }
+
+    fn may_be_strict(&self) -> bool {
+        self.may_have_parser_limits()
             && !self.session.sid().is_eio3()
             && !self.has_lenient_parser.load(Ordering::Relaxed)
     }

@@ -41,8 +41,6 @@ pub(crate) enum Interrupted {
     Full(usize),
     /// The client must first confirm that it has read all that it was sent.
     Unconfirmed,
-    /// The client must first confirm what it was sent, and then get the held unlogged events.
-    HoldsSuspect,
     /// Neither this node nor a peer has provided the next event.
     Unreadable,
     /// The socket was stopped: its session was taken over, disconnected or ended.
@@ -144,9 +142,6 @@ impl LocalSocket {
             let after = delivery.delivered;
             return Ok(Advanced::Behind { after, through });
         }
-        if matches!(&delivery.mode, Mode::CatchingUp(backlog) if backlog.has_suspect) {
-            return Err(Interrupted::HoldsSuspect);
-        }
         self.deliver_held(delivery, Position::MAX)?;
         if let Mode::CatchingUp(mut backlog) = std::mem::replace(&mut delivery.mode, Mode::Live) {
             for mut event in backlog.transients.take() {
@@ -154,17 +149,6 @@ impl LocalSocket {
             }
         }
         Ok(Advanced::Live)
-    }
-
-    /// Sends the held unlogged events, after [`Interrupted::HoldsSuspect`].
-    pub(crate) fn send_suspects(&self) {
-        let delivery = &mut *self.delivery.lock();
-        if let Mode::CatchingUp(backlog) = &mut delivery.mode {
-            backlog.has_suspect = false;
-            for mut event in backlog.transients.take() {
-                self.push_transient(&mut event, delivery.delivered);
-            }
-        }
     }
 
     /// Starts to buffer live events before the last page is read, so that the end of the replay

@@ -2,6 +2,7 @@
 
 use super::notices::next_json;
 use super::*;
+use crate::socketio::{EventClass, UnloggedClass};
 
 const POISON: &str = "poison";
 
@@ -69,6 +70,19 @@ async fn publish(node: &Node, texts: &[&str]) -> Vec<String> {
     offsets
 }
 
+/// Emits an event with more arguments than the JavaScript parser accepts. No client can do that.
+async fn emit_wide(node: &Node, class: EventClass) {
+    let event = format!(r#"["wide"{}]"#, ",0".repeat(120));
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
+    if let Some(logged) = io
+        .to("room")
+        .emit_as(class, event.into(), Vec::new())
+        .unwrap()
+    {
+        logged.await.unwrap();
+    }
+}
+
 fn gap(offset: &str) -> Value {
     json!({ "rooms": ["room"], "reason": "undeliverable", "offset": offset })
 }
@@ -107,7 +121,8 @@ async fn a_session_is_not_recovered_and_its_successor_reads_all_other_events() {
 #[tokio::test]
 async fn a_subscriber_gets_a_gap_for_each_such_event_and_keeps_the_others() {
     let node = node().await;
-    let mut reader = Reader::joined(&node, json!({ "subscriber": "jobs" })).await;
+    let mut reader =
+        Reader::joined(&node, json!({ "subscriber": "jobs", "ack": "received" })).await;
     let offsets = publish(&node, &["a", POISON, POISON, "b"]).await;
     reader.read_through("b").await;
     assert_eq!(
@@ -237,9 +252,7 @@ async fn a_client_that_answers_pings_after_a_parse_error_still_gets_a_gap() {
     };
     let (mut wire, pid) = connect(json!({})).await;
     wire.ask(r#"["join","room"]"#).await;
-    let mut wide = vec![json!("publish"), json!("room"), json!("wide")];
-    wide.resize(120, json!(0));
-    node.joined().await.ask(&json!(wide).to_string()).await;
+    emit_wide(&node, EventClass::Logged).await;
     for _ in 0..2 {
         assert_eq!(next_json(&mut wire).await[0], "wide");
         assert_eq!(wire.next().await, "2");
@@ -253,47 +266,57 @@ async fn a_client_that_answers_pings_after_a_parse_error_still_gets_a_gap() {
     node.end().await;
 }
 
+/// Returns a JavaScript client that is in the room.
+async fn javascript_member(node: &Node, auth: Value) -> Wire {
+    let (handshake, kind) = (handshake(), roomcast_engine::ClientKind::Node);
+    let mut wire = node
+        .client_with(roomcast_engine::Newcomer { handshake, kind })
+        .await;
+    wire.send(&format!("40{auth}")).await;
+    next_json(&mut wire).await;
+    assert_eq!(wire.ask(r#"["join","room"]"#).await["ok"], true);
+    wire
+}
+
+#[tokio::test]
+async fn an_unlogged_event_that_the_parser_may_reject_is_dropped_only_for_that_parser() {
+    let node = node().await;
+    let mut other = Reader::joined(&node, json!({})).await.wire;
+    for recovery in [true, false] {
+        let mut wire = javascript_member(&node, json!({ "recovery": recovery })).await;
+        emit_wide(&node, EventClass::Unlogged(UnloggedClass::Transient)).await;
+        assert_eq!(next_json(&mut other).await[0], "wide");
+        publish(&node, &["next"]).await;
+        for wire in [&mut wire, &mut other] {
+            assert_eq!(next_json(wire).await[1], "next");
+        }
+    }
+    node.end().await;
+}
+
 /// The JavaScript library would handle the earlier events of the same read twice.
 #[tokio::test]
 async fn an_event_that_the_parser_may_reject_waits_until_the_earlier_ones_are_confirmed() {
     let node = node().await;
-    for (room, is_volatile) in [("logged", false), ("volatile", true)] {
-        let (handshake, kind) = (handshake(), roomcast_engine::ClientKind::Node);
-        let mut wire = node
-            .client_with(roomcast_engine::Newcomer { handshake, kind })
-            .await;
-        wire.send("40").await;
-        next_json(&mut wire).await;
-        assert_eq!(
-            wire.ask(&json!(["join", room]).to_string()).await["ok"],
-            true
-        );
-        let mut publisher = node.joined().await;
-        let mut wide = vec![
-            json!("publish"),
-            json!({ "rooms": [room], "volatile": is_volatile }),
-        ];
-        wide.extend([json!("wide")].into_iter().chain(vec![json!(0); 120]));
-        let wide = json!(wide).to_string();
-
-        publisher
-            .ask(&json!(["publish", room, "first"]).to_string())
-            .await;
-        publisher.ask(&wide).await;
-        for expected in [r#"42["first""#, "2", r#"42["wide""#, "2"] {
-            let packet = wire.next().await;
-            assert!(packet.starts_with(expected), "{room}: {packet}");
-            if expected == "2" {
-                wire.send("3").await;
-            }
+    let mut wire = javascript_member(&node, json!({})).await;
+    publish(&node, &["first"]).await;
+    emit_wide(&node, EventClass::Logged).await;
+    for expected in [r#"42["e","first""#, "2", r#"42["wide""#, "2"] {
+        let packet = wire.next().await;
+        assert!(packet.starts_with(expected), "{packet}");
+        if expected == "2" {
+            wire.send("3").await;
         }
-        // The client has proved that its parser accepts such events.
-        publisher
-            .ask(&json!(["publish", room, "second"]).to_string())
-            .await;
-        assert!(wire.next().await.starts_with(r#"42["second""#));
-        wire.ask(r#"["leave","none"]"#).await;
-        publisher.ask(&wide).await;
+    }
+    // The client has proved that its parser accepts such events.
+    publish(&node, &["second"]).await;
+    assert!(wire.next().await.starts_with(r#"42["e","second""#));
+    wire.ask(r#"["leave","none"]"#).await;
+    for class in [
+        EventClass::Logged,
+        EventClass::Unlogged(UnloggedClass::Transient),
+    ] {
+        emit_wide(&node, class).await;
         assert!(wire.next().await.starts_with(r#"42["wide""#));
     }
     node.end().await;

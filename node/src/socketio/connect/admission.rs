@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use roomcast_proto::socketio::libraries;
 use roomcast_state::Settings;
 use roomcast_types::limits;
 use serde_json::json;
@@ -59,11 +60,12 @@ impl Socket {
     }
 }
 
-/// Returns the `data` claim for member lists, as JSON or empty. An oversized claim is omitted
-/// rather than rejected, because the provider set it, not the client.
+/// Returns the `data` claim for member lists, as JSON or empty. A claim that is oversized, or
+/// that a library could not receive, is omitted rather than rejected, because the provider set it.
 pub(crate) fn data_claim(claims: &Claims) -> Bytes {
     let data = claims.find("data").map(|data| data.to_string());
     data.filter(|data| data.len() <= limits::MEMBER_DATA_BYTES_MAX)
+        .filter(|data| libraries::check_member_data(data.as_bytes()).is_ok())
         .unwrap_or_default()
         .into()
 }
