@@ -191,7 +191,7 @@ async fn close_open_and_purge(
     namespace: &str,
     pattern: &str,
 ) {
-    let subscriber = json!({ "subscriber": "mail" });
+    let subscriber = json!({ "subscriber": "mail", "ack": "received" });
     room_member(node, namespace, subscriber.clone()).await;
     let mut client = room_member(node, namespace, json!({ "meta": true })).await;
     publish(admin, namespace, "a").await;

@@ -24,7 +24,7 @@ const TABLE: &[(&[&str], &[&str])] = &[
             r#"post publish {"rooms":["7"],"event":"42","key":$} => "duplicate":true"#,
             r#"post publish {"rooms":["7"],"event":$,"key":"42"} => "duplicate":true"#,
             r#"connect {"identity":$} => "identity":"42""#,
-            r#"connect {"subscriber":$} => "pid""#,
+            r#"connect {"subscriber":$,"ack":"received"} => "pid""#,
         ],
     ),
     (
@@ -92,7 +92,7 @@ const TABLE: &[(&[&str], &[&str])] = &[
         &[
             r#"connect {"identity":$} => "identity":null"#,
             r#"connect {"meta":true,"pid":$,"offset":$} => "reason":"new""#,
-            r#"connect {"subscriber":"s","ack":$,"end":$} => "pid""#,
+            r#"connect {"subscriber":"s","ack":"received","end":$} => "pid""#,
             r#"emit ["join","x",{"after":$,"last":$,"token":$}] => "ok":true"#,
             r#"emit ["history",42,$] => "args":[1]"#,
             r#"emit ["history",42,{"after":$,"before":$,"last":$,"limit":$}] => "args":[1]"#,

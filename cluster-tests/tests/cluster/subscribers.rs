@@ -120,7 +120,7 @@ async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
     ];
     for (flag, value, count, limit) in limits {
         let cluster = Cluster::start(&small().flag(flag, value)).await.unwrap();
-        let auth = json!({ "subscriber": "mail" });
+        let auth = json!({ "subscriber": "mail", "ack": "received" });
         let (mut wire, first) = connect(&cluster, 0, &auth).await;
         wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap();
         drop(wire);
@@ -157,6 +157,7 @@ async fn official(
     };
     let mut spec = ExternalSpec::new(cluster.addrs[node].client);
     spec.auth.insert("subscriber".to_owned(), json!("stock"));
+    spec.auth.insert("ack".to_owned(), json!("received"));
     let client = Client::External(driver.open(spec, Arc::new(tap)).await);
     client.wait_for("connected", SOON, |s| s.connected).await;
     (driver, client, heard)

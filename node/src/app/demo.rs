@@ -39,6 +39,10 @@ impl Handler for Demo {
         self.pubsub.on_renewed(socket).await;
     }
 
+    fn has_connect_handler(&self) -> bool {
+        self.pubsub.has_connect_handler()
+    }
+
     async fn on_connect(&self, socket: &Socket) {
         self.pubsub.on_connect(socket).await;
     }

@@ -42,6 +42,12 @@ impl Callbacks for Dispatcher {
         })
     }
 
+    fn has_connect_handler(&self, namespace: &str) -> bool {
+        self.backends.serves(namespace)
+            || !self.backends.falls_back_to_builtin(namespace)
+            || self.builtin.has_connect_handler(namespace)
+    }
+
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let tracked = self.backends.track(socket);

@@ -141,25 +141,21 @@ impl LockedSocket<'_> {
     pub(super) async fn bind(&mut self) -> Result<Binding, BindError> {
         let (hub, tracked, known) = (self.hub, self.tracked, self.state.notified);
         let socket = &tracked.socket;
+        let (namespace, id) = (socket.namespace(), socket.local.id);
         if self.state.ended {
             return Err(BindError::Ended);
         }
         if let (true, Some(binding)) = (self.state.is_bound(), &self.state.binding) {
             return Ok(binding.clone());
         }
-        let mut last = self
-            .state
-            .binding
-            .as_ref()
-            .map(|binding| Arc::clone(&binding.backend));
+        let previous = self.state.binding.as_ref();
+        let mut last = previous.map(|binding| Arc::clone(&binding.backend));
         loop {
             if let Some(last) = &last {
-                Box::pin(wait_for_return(hub, last, socket.namespace())).await;
+                Box::pin(wait_for_return(hub, last, namespace)).await;
             }
             let by: Option<ServedBy> = socket.extensions().get();
-            let binding = hub
-                .registry
-                .for_socket(socket.namespace(), socket.local.id, by.as_ref());
+            let binding = hub.registry.for_socket(namespace, id, by.as_ref());
             let binding = binding.ok_or(BindError::NotServed)?;
             last = Some(Arc::clone(&binding.backend));
             let mut connected = connected(hub, socket, &binding, by, known);
@@ -179,6 +175,7 @@ impl LockedSocket<'_> {
                         socket.disconnect(false);
                     }
                     Some(done::Outcome::Reconnect(_)) if channel.is_some() => {
+                        socket.complete_setup();
                         edge::spawn(socket.clone().reconnect_when_idle());
                     }
                     Some(done::Outcome::Reconnect(_)) => {
@@ -189,9 +186,10 @@ impl LockedSocket<'_> {
                     Some(done::Outcome::Unread(_)) if wait_until_gone(hub, &binding).await => {
                         continue;
                     }
-                    _ => {}
+                    Some(done::Outcome::Unread(_)) => {}
+                    _ => socket.complete_setup(),
                 },
-                // The backend received `Connected`, whatever its reply was.
+                // The backend received `Connected`, but its handler may not have ended.
                 Ok(_) | Err(CallError::TimedOut) => {}
                 Err(CallError::NotWritten | CallError::Lost) => {
                     sleep(limits::BACKEND_RETRY_PAUSE).await;

@@ -197,11 +197,13 @@ impl BackendHandler {
 impl LockedSocket<'_> {
     /// Binds a newly connected socket to a backend.
     pub(crate) async fn on_connect(&mut self, socket: &Socket) -> Routed {
+        socket.defer_setup();
         self.keep_binding();
         match self.bind().await {
             Ok(_) | Err(BindError::Ended) => {}
             Err(BindError::NotServed) if self.hub.policy(socket.namespace()) == Policy::Builtin => {
                 self.state.notified = true;
+                socket.complete_setup();
                 return Routed::ToBuiltin(());
             }
             // The socket is bound when a backend connects.

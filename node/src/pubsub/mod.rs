@@ -52,6 +52,7 @@ pub(crate) use join::{requests_replay, retries_by_reconnect};
 pub use presence::Presence;
 use reply::{Refusal, reply};
 pub(crate) use request::rooms_named;
+use roomcast_proto::socketio::libraries;
 use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Rights};
@@ -147,6 +148,10 @@ impl Pubsub {
                 data: None,
             });
         }
+        if let Some(data) = &data {
+            libraries::check_member_data(data.to_string().as_bytes())
+                .map_err(|error| Rejection::new(format!("auth.data: {error}")))?;
+        }
         Ok(Admission {
             identity,
             data,
@@ -179,6 +184,11 @@ impl Handler for Pubsub {
 
     fn grant_named_rooms(&self, rooms: &mut NamedRooms<'_>) {
         rooms.granted = self.join_at_connect(rooms);
+    }
+
+    /// The rooms of a new session are part of its connect operation.
+    fn has_connect_handler(&self) -> bool {
+        false
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -96,6 +96,8 @@ pub enum Feature {
     Suspensions,
     /// A retry can state its age, and is rejected if its key may have been forgotten.
     RetryAges,
+    /// A session becomes recoverable only when its first connect handler has ended.
+    SessionSetup,
 }
 
 impl Feature {
@@ -134,7 +136,11 @@ impl Feature {
             | Self::Moderation
             | Self::StatusTimes
             | Self::RoomSizes => 10,
-            Self::FullRetention | Self::Notices | Self::Suspensions | Self::RetryAges => 11,
+            Self::FullRetention
+            | Self::Notices
+            | Self::Suspensions
+            | Self::RetryAges
+            | Self::SessionSetup => 11,
         }
     }
 }

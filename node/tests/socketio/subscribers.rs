@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cluster::{Node, Options, one_node};
 use crate::emits::{numbered, room};
 
-const MAIL: &str = r#"{"name":"ann","subscriber":"mail"}"#;
+const MAIL: &str = r#"{"name":"ann","subscriber":"mail","ack":"received"}"#;
 
 /// Nothing but the newest event is kept for others.
 fn small() -> Options {
@@ -84,21 +84,24 @@ async fn a_subscriber_resumes_by_name_and_gets_its_missed_events() {
     expect(&mut wire, 3..=4).await;
     drop(wire);
     // Exactly from an offset, without a pid, while the old socket may still look alive.
-    let auth = format!(r#"{{"name":"ann","subscriber":"mail","offset":"{second}"}}"#);
+    let auth =
+        format!(r#"{{"name":"ann","subscriber":"mail","ack":"received","offset":"{second}"}}"#);
     let (mut wire, exact) = node.connect(&auth).await;
     assert_eq!(exact["resume"], json!({ "ok": true, "from": second }));
     let third = expect(&mut wire, 3..=3).await;
     expect(&mut wire, 4..=4).await;
     // An ordinary resume by pid and offset is what it always was.
     let pid = first["pid"].as_str().unwrap();
-    let auth = format!(r#"{{"name":"ann","subscriber":"mail","pid":"{pid}","offset":"{third}"}}"#);
+    let auth = format!(
+        r#"{{"name":"ann","subscriber":"mail","ack":"received","pid":"{pid}","offset":"{third}"}}"#
+    );
     let (mut newer, exact) = node.connect(&auth).await;
     assert_eq!(exact["resume"], json!({ "ok": true, "from": third }));
     expect(&mut newer, 4..=4).await;
     assert!(wire.next().await.contains("taken_over"));
     assert!(wire.next().await.starts_with("41"));
     // The name is within the identity.
-    let eve = r#"{"name":"eve","subscriber":"mail"}"#;
+    let eve = r#"{"name":"eve","subscriber":"mail","ack":"received"}"#;
     let (_wire, other) = node.connect(eve).await;
     assert_eq!(other["resume"]["reason"], "unknown", "{other}");
     node.die().await;
@@ -217,7 +220,8 @@ async fn an_invalid_subscriber_is_rejected_with_the_reason() {
         (
             "",
             r#"{"subscriber":"a","ack":"Manual"}"#,
-            r#"auth.ack must be "manual" or "pong""#,
+            "a durable subscriber must set auth.ack: \"manual\" keeps each event until the client \
+             emits `ack`, and \"received\" only until the client has received it",
         ),
         (
             "",
@@ -226,12 +230,12 @@ async fn an_invalid_subscriber_is_rejected_with_the_reason() {
         ),
         (
             "/off,",
-            r#"{"subscriber":"a"}"#,
+            r#"{"subscriber":"a","ack":"received"}"#,
             "a durable subscriber needs recovery, which is off",
         ),
         (
             "",
-            r#"{"subscriber":"a","recovery":false}"#,
+            r#"{"subscriber":"a","ack":"received","recovery":false}"#,
             "a durable subscriber needs recovery, which is off",
         ),
     ] {
@@ -242,12 +246,18 @@ async fn an_invalid_subscriber_is_rejected_with_the_reason() {
     }
     // In a namespace where recovery is opt-in, the name asks for it.
     let opted = wire
-        .exchange(r#"40/optin,{"subscriber":"a"}"#, "40/optin,")
+        .exchange(
+            r#"40/optin,{"subscriber":"a","ack":"received"}"#,
+            "40/optin,",
+        )
         .await;
     assert!(opted["pid"].is_string());
-    wire.exchange(r#"40{"subscriber":"a"}"#, "40").await;
+    wire.exchange(r#"40{"subscriber":"a","ack":"received"}"#, "40")
+        .await;
     let mut wire = node.wire().await;
-    let full = wire.exchange(r#"40{"subscriber":"b"}"#, "44").await;
+    let full = wire
+        .exchange(r#"40{"subscriber":"b","ack":"received"}"#, "44")
+        .await;
     assert_eq!(
         full["message"],
         "too many subscribers: subscribers_max is 1"

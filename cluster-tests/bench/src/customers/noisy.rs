@@ -118,7 +118,10 @@ impl Load {
 
     async fn use_connection(&self, client: &mut Client, node: SocketAddr) -> Outcome {
         match self.abuse {
-            Abuse::Subscribers => client.auth["subscriber"] = json!(format!("s{}", unique())),
+            Abuse::Subscribers => {
+                client.auth["subscriber"] = json!(format!("s{}", unique()));
+                client.auth["ack"] = json!("received");
+            }
             Abuse::Foreign => client.namespace = self.foreign_namespace(),
             _ => {}
         }

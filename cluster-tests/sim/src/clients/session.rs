@@ -122,7 +122,7 @@ impl Session {
             auth["token"] = json!(crate::access::plain_token(&self.seat.name));
         }
         if self.is_durable {
-            auth["subscriber"] = json!("durable");
+            (auth["subscriber"], auth["ack"]) = (json!("durable"), json!("received"));
         }
         if self.names_room {
             auth["roomcast:join"] = json!(ROOMS[0]);

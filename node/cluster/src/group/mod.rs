@@ -383,6 +383,14 @@ impl Group {
             .submit_reliably(socket, how.operation(socket));
     }
 
+    /// Records that the first connect handler of a socket's session has ended.
+    pub fn complete_setup(&self, socket: &LocalSocket) {
+        let socket_id = socket.id.0.to_vec().into();
+        let setup = roomcast_proto::command::CompleteSetup { socket_id };
+        self.submissions
+            .submit_reliably(socket, Kind::CompleteSetup(setup));
+    }
+
     /// Sends a command that belongs to no producer to the leader, once and with best effort.
     pub(crate) fn propose_command(&self, command: bytes::Bytes) {
         let consensus = self.history.consensus.clone();

@@ -73,6 +73,10 @@ impl Callbacks for Restricted {
         self.handler.admit(attempt)
     }
 
+    fn has_connect_handler(&self, namespace: &str) -> bool {
+        self.handler.has_connect_handler(namespace)
+    }
+
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
         socket.restrict_renewals(self.authorizer.file.clone());
         self.authorizer.tracked.lock().add(socket);

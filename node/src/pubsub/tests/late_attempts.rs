@@ -56,7 +56,7 @@ async fn an_abandoned_attempt_neither_takes_over_nor_replaces_nor_ends_a_subscri
         json!({ "end": true }),
     ];
     for (name, attempt) in attempts.iter().enumerate() {
-        let named = json!({ "subscriber": name });
+        let named = json!({ "subscriber": name, "ack": "received" });
         let late = login(&["red"], &merged(named.clone(), attempt));
         let (_abandoned, newer) = overtake(&guarded, &late, &named).await;
         assert_unharmed(&guarded, newer).await;
@@ -83,7 +83,7 @@ async fn an_abandoned_connect_does_not_evict_the_newer_session() {
 #[tokio::test]
 async fn a_client_that_responds_to_the_ping_takes_over_from_an_old_connection() {
     let guarded = Guarded::with_policy(POLICY).await;
-    let named = json!({ "subscriber": "jobs" });
+    let named = json!({ "subscriber": "jobs", "ack": "received" });
     let (mut old, mut newer) = overtake(&guarded, &login(&["red"], &named), &named).await;
     old.send("3").await;
     assert!(old.next().await.contains(&newer.id));

@@ -65,7 +65,7 @@ async fn the_first_event_has_the_verdict() {
     assert_eq!(wrong[1]["reason"], "invalid");
     assert!(verdict(json!({ "meta": true, "recovery": false })).await[1]["pid"].is_null());
     assert_eq!(
-        verdict(json!({ "subscriber": "mail" })).await[1]["reason"],
+        verdict(json!({ "subscriber": "mail", "ack": "received" })).await[1]["reason"],
         "unknown"
     );
     node.end().await;
@@ -96,12 +96,14 @@ async fn a_second_device_ends_the_first_even_if_its_outbox_is_full() {
     let node = node().await;
     let io = Io::new(Arc::clone(&node.cluster), "/".into());
     for (name, backlog) in [("idle", 0), ("stalled", 200)] {
-        let (mut first, response) = connect(&node, json!({ "subscriber": name })).await;
+        let (mut first, response) =
+            connect(&node, json!({ "subscriber": name, "ack": "received" })).await;
         let id = response["sid"].as_str().unwrap();
         for _ in 0..backlog {
             io.to(id).emit("letter", "x".repeat(50_000)).await.unwrap();
         }
-        let (_second, taken) = connect(&node, json!({ "subscriber": name })).await;
+        let (_second, taken) =
+            connect(&node, json!({ "subscriber": name, "ack": "received" })).await;
         assert_eq!(taken["sid"], id);
         let mut event = next_json(&mut first).await;
         while event[0] != "roomcast:disconnect" {

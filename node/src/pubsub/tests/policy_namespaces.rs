@@ -14,7 +14,7 @@ fn of(org: &str) -> Value {
 #[tokio::test]
 async fn a_foreign_token_cannot_connect_renew_or_resume_with_any_handler() {
     let guarded = Guarded::with_policy(BOUND).await;
-    let subscriber = json!({ "subscriber": "s" });
+    let subscriber = json!({ "subscriber": "s", "ack": "received" });
     for namespace in NAMESPACES {
         let own = merged(of("a"), &subscriber);
         let mut ada = Client::connect_to(&guarded, namespace, &own).await.unwrap();

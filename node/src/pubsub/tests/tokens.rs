@@ -94,7 +94,10 @@ async fn an_expired_room_token_ends_the_membership_unless_it_was_replaced() {
 #[tokio::test]
 async fn a_token_that_cannot_connect_can_neither_renew_nor_resume() {
     let guarded = Guarded::with_policy(POLICY).await;
-    let (named, worker) = (json!({ "subscriber": "jobs" }), json!({ "role": "worker" }));
+    let (named, worker) = (
+        json!({ "subscriber": "jobs", "ack": "received" }),
+        json!({ "role": "worker" }),
+    );
     let mut ada = Client::connect(&guarded, &merged(auth("ada", worker.clone()), &named))
         .await
         .unwrap();
@@ -102,7 +105,11 @@ async fn a_token_that_cannot_connect_can_neither_renew_nor_resume() {
     for (claims, code) in [(json!({}), "forbidden"), (many, "token_invalid")] {
         let login = auth("ada", claims);
         assert_eq!(ada.outcome(json!(["token", login["token"]])).await, code);
-        for more in [&json!({ "subscriber": "new" }), &named, &ada.resume] {
+        for more in [
+            &json!({ "subscriber": "new", "ack": "received" }),
+            &named,
+            &ada.resume,
+        ] {
             let client = Client::connect(&guarded, &merged(login.clone(), more)).await;
             assert_eq!(client.err().unwrap(), code);
         }
@@ -126,7 +133,7 @@ async fn a_subscriber_that_resumes_by_name_learns_which_rooms_it_lost() {
     let login = |team| {
         merged(
             auth("ada", json!({ "role": "worker", "teams": team })),
-            &json!({ "subscriber": "jobs" }),
+            &json!({ "subscriber": "jobs", "ack": "received" }),
         )
     };
     drop(Client::connect(&guarded, &login("red")).await.unwrap());
@@ -190,13 +197,13 @@ async fn a_socket_keeps_its_claims_compact_and_counts_them_with_its_auth_and_gra
 
 /// Any other client could take the subscriber over by its name.
 #[tokio::test]
-async fn a_strict_node_rejects_a_durable_subscriber_without_an_identity() {
+async fn production_rejects_a_durable_subscriber_without_an_identity() {
     let mut namespaces = Namespaces::closed().open("/", Pubsub::default());
     namespaces.requires_subscriber_identity = true;
     let node = Node::start(namespaces).await;
-    for (identity, expected) in [(Value::Null, "44"), (json!("ann"), "40")] {
+    for (identity, expected) in [(Value::Null, "44"), (json!(""), "44"), (json!("ann"), "40")] {
         let mut wire = node.client().await;
-        let auth = json!({ "subscriber": "laptop", "identity": identity });
+        let auth = json!({ "subscriber": "laptop", "ack": "received", "identity": identity });
         wire.send(&format!("40{auth}")).await;
         assert_eq!(&wire.next().await[..2], expected);
     }

@@ -88,6 +88,13 @@ impl Connecting {
         self.session.close(CloseReason::Overloaded);
     }
 
+    /// Closes the connection, so that the client retries when the handler can decide.
+    pub(super) fn close_undecided(&self) {
+        metrics::connects("undecided").increment(1);
+        self.slot.fail();
+        self.session.close(CloseReason::Overloaded);
+    }
+
     pub(super) fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
         metrics::connects("rejected").increment(1);
         self.reject(rejection, identity);

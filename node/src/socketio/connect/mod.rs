@@ -15,6 +15,7 @@
 //! - `payload`: parses the payload of a CONNECT packet.
 //! - `queue`: lets resuming clients go before new ones.
 //! - `void_grants`: finds the room tokens whose signing key has been removed.
+//! - `subscriber`: the rules for durable subscribers.
 //! - `admission`: the checks that a connect, a resume and a renewal share.
 
 pub(super) mod admission;
@@ -25,6 +26,7 @@ pub(super) mod memory;
 mod outcome;
 pub(super) mod payload;
 pub(super) mod queue;
+mod subscriber;
 mod void_grants;
 
 use std::sync::Arc;
@@ -40,7 +42,7 @@ use queue::ConnectQueue;
 use roomcast_cluster::{
     Attach, Attached, Cluster, Completion, Group, LocalSocket, Opening, OperationError, ReadFailure,
 };
-use roomcast_engine::{CloseReason, Handshake, SessionHandle};
+use roomcast_engine::{Handshake, SessionHandle};
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::edge::{self, is_planted};
 use roomcast_platform::limiter::Customer;
@@ -105,6 +107,8 @@ pub(super) struct ConnectParams {
     pub(super) recoverable: bool,
     /// Whether the session outlives its transport.
     pub(super) resumable: bool,
+    /// Whether a connect handler will set a new session up.
+    pub(super) has_connect_handler: bool,
     /// Whether CONNECT has a marker in place of a `pid`.
     pub(super) has_marker: bool,
     pub(super) subscriber: Option<Subscriber>,
@@ -165,6 +169,11 @@ impl ConnectParams {
             (self.data, self.data_from_token) = (data_claim(&token.claims()), true);
         }
         self
+    }
+
+    /// Whether a new session becomes recoverable only at the end of its connect handler.
+    fn awaits_setup(&self) -> bool {
+        self.resumable && self.has_connect_handler
     }
 
     fn opening(&self, resume_rejection: Option<ResumeRefusal>) -> Opening {
@@ -250,39 +259,39 @@ impl Connecting {
             Err(Unadmitted::Rejected(rejection)) => {
                 return self.reject_unadmitted(&rejection, self.unverified_subject(&payload.auth));
             }
-            Err(Unadmitted::Later) => {
-                metrics::connects("undecided").increment(1);
-                self.slot.fail();
-                return self.session.close(CloseReason::Overloaded);
-            }
+            Err(Unadmitted::Later) => return self.close_undecided(),
         };
         let recovery = decision.admission.recovery;
         let recoverable = self.is_recoverable(&payload, recovery);
-        let problem = self.subscriber_problem(&decision, token.is_some(), recoverable);
-        let checked = match problem.filter(|_| subscriber.is_some()) {
-            Some(message) => Err(invalid_subscriber(message.to_owned())),
-            None => self.check_decision(&decision, subscriber.as_ref(), seen.as_deref()),
-        };
+        let checked = self
+            .check_subscriber(&payload, &decision, token.is_some(), recoverable)
+            .and_then(|()| self.check_decision(&decision, subscriber.as_ref(), seen.as_deref()));
         if let Err(rejection) = checked {
             return self.reject_unadmitted(&rejection, decision.admission.identity);
         }
         let served_by = decision.served_by.take();
         let is_offered = payload.preference.is_granted(recovery, true);
+        let manual = payload.is_manual(seen.as_deref());
         let mut params = ConnectParams {
+            has_connect_handler: served_by.is_some()
+                || self.handler.has_connect_handler(&self.namespace),
             resumable: recoverable || is_offered && payload.meta,
             has_marker: !recoverable && is_offered && self.is_browser(),
             meta: payload.meta.then(|| std::mem::take(&mut decision.senders)),
             names_rooms: payload.named_rooms.is_some(),
             seen_entry: Some(self.opened_at).filter(|_| !is_planted("late-attempt-accepted")),
             seen_session,
-            ..ConnectParams::new(decision, recoverable, subscriber, payload.manual)
+            ..ConnectParams::new(decision, recoverable, subscriber, manual)
         }
         .with_token(token.as_ref());
         let entering = self.enter_unless_abandoned(&mut params, payload.previous, seen, new_id);
         let (attached, before) = entering.await;
         self.report(&attached, params.identity.as_deref());
         match attached {
-            Ok(attached) => {
+            Ok(attached @ (.., recovered)) => {
+                if params.awaits_setup() && !recovered {
+                    self.slot.await_setup();
+                }
                 let mut connection =
                     ConnectionState::of(payload.auth.to_string().as_bytes(), token);
                 drop((payload.auth, payload.named_rooms, params, auth_memory));
@@ -325,25 +334,6 @@ impl Connecting {
         match before {
             Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
             Err(failure) => (Err(failure.into()), Vec::new()),
-        }
-    }
-
-    /// Returns the reason why a client cannot be a durable subscriber, if there is one.
-    fn subscriber_problem(
-        &self,
-        decision: &Decision,
-        has_token: bool,
-        recoverable: bool,
-    ) -> Option<&'static str> {
-        if !recoverable {
-            Some("a durable subscriber needs recovery, which is off")
-        } else if self.authenticator.is_some() && !has_token {
-            // Any other such client could take the subscriber over by using the same name.
-            Some("a durable subscriber needs a token")
-        } else if self.requires_subscriber_identity && decision.admission.identity.is_none() {
-            Some("a durable subscriber needs an identity, because `strict` is on")
-        } else {
-            None
         }
     }
 
@@ -684,6 +674,7 @@ impl Connecting {
             seen_index: None,
             seen_generation: rejection.map_or(0, |it| it.generation),
             has_meta: params.meta.is_some(),
+            awaits_setup: params.awaits_setup(),
             previous_pid: previous_pid.unwrap_or_default(),
         };
         let kind = Kind::Connect(connect);

@@ -18,8 +18,8 @@ use crate::spelling::{self, Name};
 
 /// The value of `auth.ack` with which only the `ack` event advances the cursor.
 const MANUAL: &str = "manual";
-/// The default value of `auth.ack`, with which PONGs advance the cursor too.
-const PONG: &str = "pong";
+/// The value of `auth.ack` with which an event counts as handled when the client has received it.
+const RECEIVED: &str = "received";
 
 /// The parsed payload of a CONNECT packet.
 #[derive(Debug, PartialEq)]
@@ -164,12 +164,15 @@ fn read_subscriber(auth: &Map<String, Value>) -> Result<Option<Subscriber>, Stri
     if name.is_empty() || name.len() > bytes_max {
         return Err(format!("auth.subscriber must have 1 to {bytes_max} bytes"));
     }
-    let ack = optional(auth.get("ack").cloned());
-    if !ack.is_null() && ack != MANUAL && ack != PONG {
-        return Err(format!("auth.ack must be \"{MANUAL}\" or \"{PONG}\""));
-    }
     let end = auth.get("end").map_or(Ok(false), spelling::switch);
     let end = end.map_err(|_| "auth.end is not a boolean")?;
+    let ack = auth.get("ack").and_then(Value::as_str);
+    if !end && !matches!(ack, Some(MANUAL | RECEIVED)) {
+        return Err(format!(
+            "a durable subscriber must set auth.ack: \"{MANUAL}\" keeps each event until the \
+             client emits `ack`, and \"{RECEIVED}\" only until the client has received it"
+        ));
+    }
     Ok(Some(Subscriber { name, end }))
 }
 
@@ -202,6 +205,22 @@ mod tests {
 
     fn previous(auth: &str) -> Option<PreviousSession> {
         read(auth, &[]).previous
+    }
+
+    #[test]
+    fn a_subscriber_must_state_how_it_acknowledges_unless_it_ends() {
+        for (fields, is_valid) in [
+            (r#""ack":"manual""#, true),
+            (r#""ack":"received""#, true),
+            (r#""end":true"#, true),
+            (r#""end":false"#, false),
+            (r#""ack":null"#, false),
+            (r#""ack":"""#, false),
+            (r#""ack":"pong""#, false),
+        ] {
+            let payload = read(&format!(r#"{{"subscriber":"s",{fields}}}"#), &[]);
+            assert_eq!(payload.subscriber.is_ok(), is_valid, "{fields}");
+        }
     }
 
     #[test]

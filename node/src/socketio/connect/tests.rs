@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use roomcast_cluster::socket_ref;
+use roomcast_engine::CloseReason;
 use roomcast_proto::command::{Allowed, Join, Token};
 
 use super::*;
@@ -56,6 +57,7 @@ fn ann(issued_s: u64, id: &str) -> ConnectParams {
             id,
             ..Token::default()
         }),
+        has_connect_handler: false,
         has_marker: false,
         resumable: true,
     }
@@ -246,4 +248,58 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
     assert_eq!(outcome::label(&resumed), "recovered");
     assert!(!is_in_room());
     node.end().await;
+}
+
+/// A handler whose setup waits for a permit, and which acknowledges every event.
+#[derive(Clone)]
+struct SlowSetup(Arc<tokio::sync::Semaphore>);
+
+#[async_trait]
+impl Handler for SlowSetup {
+    async fn decide_with(
+        &self,
+        _: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        Ok(Decision::default())
+    }
+
+    async fn on_connect(&self, socket: &Socket) {
+        if !socket.recovered() {
+            self.0.acquire().await.unwrap().forget();
+        }
+    }
+
+    async fn on_event(&self, socket: &Socket, _: Event, ack: Option<Ack>) {
+        socket.join("room").await.unwrap();
+        ack.unwrap().send(true);
+    }
+
+    async fn on_disconnect(&self, _: &Socket, _: &str) {}
+}
+
+/// The first connection stays open, as it does if its node has not noticed a break.
+#[tokio::test]
+async fn a_session_is_recoverable_only_after_its_first_connect_handler() {
+    use serde_json::json;
+    for mut auth in [json!({}), json!({ "subscriber": "s", "ack": "manual" })] {
+        let handler = SlowSetup(Arc::new(tokio::sync::Semaphore::new(0)));
+        let node = Node::start(Namespaces::closed().open("/", handler.clone())).await;
+        let mut connect = async || {
+            let mut wire = node.client().await;
+            wire.send(&format!("40{auth}")).await;
+            let reply: Value = serde_json::from_str(&wire.next().await[2..]).unwrap();
+            let is_recovered = auth["pid"] == reply["pid"];
+            auth["pid"] = reply["pid"].clone();
+            (wire, is_recovered)
+        };
+        let (_first, _) = connect().await;
+        let (mut second, is_recovered) = connect().await;
+        assert!(!is_recovered);
+        handler.0.add_permits(2);
+        second.send(r#"421["e"]"#).await;
+        while second.next().await != "431[true]" {}
+        assert!(connect().await.1);
+        node.end().await;
+    }
 }

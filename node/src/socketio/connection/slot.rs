@@ -7,9 +7,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::Future;
-use std::pin::pin;
 use std::sync::{Arc, Weak};
-use std::task::Poll;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -118,6 +116,17 @@ fn charge(account: &Account, bytes: usize) -> Option<Reservation> {
     }
 }
 
+/// How far the first connect handler of a session has come (see `node/state/src/group/connect.rs`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Setup {
+    /// It ends when `on_connect` returns.
+    Running,
+    /// It ends with [`Socket::complete_setup`].
+    Deferred,
+    /// It has ended, or the log does not wait for it.
+    Complete,
+}
+
 #[derive(Debug)]
 struct Inner {
     queue: VecDeque<Queued>,
@@ -129,8 +138,7 @@ struct Inner {
     failed: bool,
     /// The hash of the CONNECT's payload. It is unknown after a move from another node.
     auth_hash: Option<u64>,
-    /// Whether a new session still waits for its rooms.
-    is_incomplete: bool,
+    setup: Setup,
     /// How the socket ended, if it has. It can end before it is attached.
     ended: Option<Disconnection>,
     /// A running handler keeps its slot alive, and thereby this count.
@@ -177,7 +185,7 @@ impl Slot {
             busy: true,
             socket: None,
             failed: false,
-            is_incomplete: false,
+            setup: Setup::Complete,
             auth_hash: None,
             ended: None,
             unfinished,
@@ -252,26 +260,19 @@ impl Slot {
         socket
             .local
             .set_disconnect_listener(Arc::downgrade(&listener));
-        if self.set_up(&socket).await {
+        if panicked("connect", self.handler.on_connect(&socket)).await {
             socket.retry_connect();
+        }
+        if self.inner.lock().setup == Setup::Running {
+            socket.complete_setup();
         }
         socket.local.open_gate();
         self.drain(socket).await;
     }
 
-    /// Runs the connect handler, and returns whether it panicked.
-    ///
-    /// While the handler waits, a new session ends with its connection. Its client must not recover
-    /// a session that lacks its rooms, because a handler may skip the setup of a recovered one.
-    async fn set_up(&self, socket: &Socket) -> bool {
-        let mut handling = pin!(panicked("connect", self.handler.on_connect(socket)));
-        if let Poll::Ready(has_panicked) = futures_util::poll!(&mut handling) {
-            return has_panicked;
-        }
-        self.inner.lock().is_incomplete = !socket.recovered();
-        let has_panicked = handling.await;
-        self.inner.lock().is_incomplete = false;
-        has_panicked
+    /// Notes that the socket's new session is not recoverable until its connect handler has ended.
+    pub(crate) fn await_setup(&self) {
+        self.inner.lock().setup = Setup::Running;
     }
 
     /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
@@ -334,10 +335,6 @@ impl Slot {
             return;
         }
         metrics::disconnects(reason).increment(1);
-        let how = match how {
-            Disconnection::Away if inner.is_incomplete => Disconnection::ByClient { reason },
-            how => how,
-        };
         match &inner.socket {
             Some(socket) => stop(socket, &how),
             None => inner.unfinished.finish_events(),
@@ -405,10 +402,31 @@ impl Slot {
 }
 
 impl Socket {
-    /// Makes the client reconnect after its connect handler has failed.
-    ///
-    /// A new session ends, because its setup may be incomplete and a handler may skip the setup of
-    /// a recovered session. A durable subscriber's session stays.
+    /// Lets the session's setup outlast `on_connect`, because another process runs the handler.
+    pub(crate) fn defer_setup(&self) {
+        let Some(slot) = self.slot.upgrade() else {
+            return;
+        };
+        let mut inner = slot.inner.lock();
+        if inner.setup == Setup::Running {
+            inner.setup = Setup::Deferred;
+        }
+    }
+
+    /// Makes a new session recoverable. The operation follows those of its connect handler.
+    pub(crate) fn complete_setup(&self) {
+        let Some(slot) = self.slot.upgrade() else {
+            return;
+        };
+        let mut inner = slot.inner.lock();
+        if inner.setup != Setup::Complete && inner.ended.is_none() {
+            inner.setup = Setup::Complete;
+            self.group.complete_setup(&self.local);
+        }
+    }
+
+    /// Makes the client reconnect after its connect handler has failed. A new session ends, because
+    /// its setup is incomplete.
     pub(crate) fn retry_connect(&self) {
         if let Some(slot) = self.slot.upgrade().filter(|_| !self.recovered()) {
             let reason = CloseReason::Overloaded.disconnect_reason();

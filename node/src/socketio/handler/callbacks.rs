@@ -44,6 +44,7 @@ pub(crate) trait Callbacks: Send + Sync + 'static {
         &'a self,
         attempt: &'a ConnectAttempt<'a>,
     ) -> BoxFuture<'a, Result<Decision, Unadmitted>>;
+    fn has_connect_handler(&self, namespace: &str) -> bool;
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()>;
     fn on_renewed<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()>;
     fn on_event<'a>(
@@ -90,6 +91,10 @@ impl Callbacks for HandlerCallbacks {
             decision.named_rooms = rooms.granted;
             Ok(decision)
         })
+    }
+
+    fn has_connect_handler(&self, _: &str) -> bool {
+        self.0.has_connect_handler()
     }
 
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {

@@ -95,6 +95,13 @@ pub trait Handler: Send + Sync + 'static {
     /// whether it continues a previous session.
     async fn on_connect(&self, socket: &Socket);
 
+    /// Whether [`Self::on_connect`] may change the session. If so, a new session can be recovered
+    /// only after that call has returned, which costs one more operation in the log.
+    #[doc(hidden)]
+    fn has_connect_handler(&self) -> bool {
+        true
+    }
+
     /// Called for each event from the client. `ack` is present if the client requested an
     /// acknowledgement.
     async fn on_event(&self, socket: &Socket, event: Event, ack: Option<Ack>);

@@ -138,6 +138,10 @@ impl Handler for Routes {
         }
     }
 
+    fn has_connect_handler(&self) -> bool {
+        self.connect.is_some()
+    }
+
     async fn on_connect(&self, socket: &Socket) {
         let Some(handler) = &self.connect else { return };
         if let Err(refusal) = handler.call(socket.clone()).await {

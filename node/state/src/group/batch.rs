@@ -161,6 +161,7 @@ impl GroupState {
         {
             Kind::Connect(connect) => self.connect(ctx, connect, effects),
             Kind::Resume(resume) => self.resume(ctx, &resume, effects),
+            Kind::CompleteSetup(setup) => self.complete_setup(&setup),
             Kind::Renew(renew) => self.renew(ctx, &renew),
             Kind::Join(join) => self.join(ctx, join, effects),
             Kind::TrimReplay(trim) => self.trim_replay(ctx, &trim),

@@ -1,5 +1,11 @@
 //! The connect operation, which creates a session. `resume` has the rules for delayed entries.
 //!
+//! # Setup
+//!
+//! A connect handler may skip the setup of a recovered session. A session with such a handler is
+//! therefore not recoverable until the end of its first handler is in the log, after the handler's
+//! joins. Before that, it ends with its connection or its node, and a resume of it fails.
+//!
 //! # Sessions per identity
 //!
 //! `sessions_per_identity_max` limits the number of sessions that one identity has in a namespace.
@@ -83,7 +89,9 @@ impl GroupState {
         }
 
         let origin = (ctx.position, ctx.incarnation, ctx.wall_ms);
+        let awaits_setup = connect.awaits_setup && features.has(Feature::SessionSetup);
         let mut session = Session::new((id, pid), &name, connect, token, origin);
+        session.recoverable &= !awaits_setup;
         if let Some(subscriber) = subscriber {
             let subscription = Subscription::new(subscriber.name, ctx.position, loss);
             session.subscription = Some(Box::new(subscription));
@@ -109,6 +117,22 @@ impl GroupState {
             namespace: name,
             rooms,
         });
+        Ok(OpResult::Done)
+    }
+
+    pub(super) fn complete_setup(
+        &mut self,
+        setup: &command::CompleteSetup,
+    ) -> Result<OpResult, Refusal> {
+        let id = SocketId(bytes16(&setup.socket_id)?);
+        if !self.log.has(Feature::SessionSetup) {
+            return Err(Refusal::Invalid);
+        }
+        if !self.is_socket_connected(&id) || self.sessions.is_cut_off(&id) {
+            return Err(Refusal::Stale);
+        }
+        self.sessions.get_mut(&id).recoverable = true;
+        self.touch(&id, || Touch::Data);
         Ok(OpResult::Done)
     }
 

@@ -59,6 +59,7 @@ impl GroupState {
             | Kind::Disconnect(_)
             | Kind::TrimReplay(_)
             | Kind::Trial(_)
+            | Kind::CompleteSetup(_)
             | Kind::AcknowledgeAll(_)
             | Kind::LoseEvent(_)
             | Kind::Revoke(_)

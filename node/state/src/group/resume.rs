@@ -214,6 +214,9 @@ impl GroupState {
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
+        if !session.recoverable && !resume.moved && self.log.has(Feature::SessionSetup) {
+            return Err(ResumeRefusal::Dropped);
+        }
         let (start, point) = self.replay_start(session, position, resume)?;
         let point = Some(point)
             .filter(|point| point.join == start.next())

@@ -112,8 +112,8 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let session = self.owned_session(ctx, disconnect.socket.as_ref())?;
-        let (socket, is_subscriber) = (session.id, session.subscription.is_some());
-        if disconnect.by_client && is_subscriber {
+        let socket = session.id;
+        if disconnect.by_client && session.subscription.is_some() && session.recoverable {
             self.go_away(ctx, socket, effects);
         } else {
             let ending = Ending::Disconnected(truncate(&disconnect.reason, REASON_BYTES_MAX));

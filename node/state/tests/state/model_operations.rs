@@ -68,6 +68,7 @@ impl Model {
                 Ok(OpResult::Done)
             }
             Kind::TrimReplay(_) => unreachable!("`join_replays` covers this operation"),
+            Kind::CompleteSetup(setup) => self.complete_setup(setup),
             Kind::Trial(trial) => self.trial(incarnation, trial),
             Kind::SetStatus(set) => self.set_status(incarnation, at, set),
             Kind::SetData(set) => {
@@ -88,6 +89,19 @@ impl Model {
         self.note(at, &before, &ending(op));
         self.judge();
         outcome.unwrap_or_else(OpResult::Refused)
+    }
+
+    fn complete_setup(&mut self, setup: &command::CompleteSetup) -> Result<OpResult, Refusal> {
+        let id = SocketId(setup.socket_id.as_ref().try_into().expect("16 bytes"));
+        let is_connected = self
+            .sessions
+            .get(&id)
+            .is_some_and(|it| self.is_connected(it));
+        if !is_connected || matches!(self.closing.get(&id), Some(Some(_))) {
+            return Err(Refusal::Stale);
+        }
+        self.sessions.get_mut(&id).expect("connected").recoverable = true;
+        Ok(OpResult::Done)
     }
 
     fn set_status(
@@ -248,7 +262,7 @@ impl Model {
             identity: connect.identity.clone(),
             data: connect.data.to_vec(),
             status: None,
-            recoverable: connect.recoverable,
+            recoverable: connect.recoverable && !connect.awaits_setup,
             connect: at,
             resumed: Position::ZERO,
             has_meta: connect.has_meta,
@@ -557,6 +571,9 @@ impl Model {
         }
         if session.identity != resume.identity {
             return Err(ResumeRefusal::OtherIdentity);
+        }
+        if !session.recoverable && !resume.moved {
+            return Err(ResumeRefusal::Dropped);
         }
         let lost_after = match &resume.offset {
             Some(Offset::Known(known)) if !self.has_offset(known) => self.end_before_loss(known),

@@ -219,25 +219,9 @@ pub(crate) fn operation(line: &str) -> command::Op {
                     .collect(),
             })
         }
-        "publish" => Kind::Publish(command::Publish {
-            socket: Some(words.word())
-                .filter(|word| *word != "server")
-                .and_then(reference),
-            namespace: words.word().to_owned(),
-            rooms: words.rooms("to"),
-            except: words.rooms("except"),
-            key: words.value("key").map(str::to_owned),
-            after_keys: words.rooms("after"),
-            deletes: words.value("deletes").map(offset),
-            age_ms: words.number("age").unwrap_or(0),
-            request: words.number("request"),
-            attachments: words
-                .value("file")
-                .map(|text| text.to_owned().into())
-                .into_iter()
-                .collect(),
-            event: Bytes::from(words.maybe_word().unwrap_or_default().to_owned()),
-            ..command::Publish::default()
+        "publish" => Kind::Publish(publish(&mut words)),
+        "complete-setup" => Kind::CompleteSetup(command::CompleteSetup {
+            socket_id: id_bytes(words.word()),
         }),
         "away" => Kind::Away(command::Away {
             socket: reference(words.word()),
@@ -258,6 +242,29 @@ pub(crate) fn operation(line: &str) -> command::Op {
     };
     words.finish();
     command::Op { kind: Some(kind) }
+}
+
+fn publish(words: &mut Words<'_>) -> command::Publish {
+    command::Publish {
+        socket: Some(words.word())
+            .filter(|word| *word != "server")
+            .and_then(reference),
+        namespace: words.word().to_owned(),
+        rooms: words.rooms("to"),
+        except: words.rooms("except"),
+        key: words.value("key").map(str::to_owned),
+        after_keys: words.rooms("after"),
+        deletes: words.value("deletes").map(offset),
+        age_ms: words.number("age").unwrap_or(0),
+        request: words.number("request"),
+        attachments: words
+            .value("file")
+            .map(|text| text.to_owned().into())
+            .into_iter()
+            .collect(),
+        event: Bytes::from(words.maybe_word().unwrap_or_default().to_owned()),
+        ..command::Publish::default()
+    }
 }
 
 /// An operation of the server on any sockets.
@@ -405,6 +412,7 @@ fn connect(words: &mut Words<'_>) -> command::Connect {
         seen_index: words.number("seen"),
         seen_generation: words.number("seen_generation").unwrap_or_default(),
         has_meta: words.value("meta") == Some("yes"),
+        awaits_setup: words.value("setup") == Some("yes"),
         previous_pid: words.value("previous").map_or(Bytes::new(), id_bytes),
     }
 }

@@ -200,6 +200,9 @@ impl World {
                 rooms: shared,
                 cause: (act.number % 3) as i32,
             }),
+            30.. if act.pick % 3 == 2 => Kind::CompleteSetup(command::CompleteSetup {
+                socket_id: socket.map_or(vec![0; 16].into(), |socket| socket.id),
+            }),
             30.. => self.trial(act, socket),
             15 if act.number < 400 => Kind::Renew(command::Renew {
                 socket,
@@ -339,6 +342,7 @@ impl World {
             seen_index: (act.number % 5 < 2).then(|| self.model.index.saturating_sub(8)),
             seen_generation: [0, 0, 1, 2][act.pick % 4],
             has_meta: act.number % 2 == 1,
+            awaits_setup: act.pick % 5 == 3,
             previous_pid: vec![self.next_socket.wrapping_sub(act.rooms[0] as u8); 16].into(),
         })
     }
