@@ -13,6 +13,7 @@ use roomcast_platform::logging::with_causes;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
+use crate::connect_handler;
 use crate::plan::{Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
@@ -300,7 +301,9 @@ impl Cluster {
             disk.arm(calls, trap);
         }
         let place = (node.name.clone(), node.host.get());
-        let main = Box::pin(serve(Arc::clone(&node.flags)));
+        // A gateway with an embedded handler would not be thin.
+        let has_handler = connect_handler::is_used(self.setup) && node.disk().is_some();
+        let main = Box::pin(serve(Arc::clone(&node.flags), has_handler));
         let process = Process::start(place, node.disk(), node.feature_level.get(), main);
         node.process.replace(Some(process));
     }
@@ -403,6 +406,10 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
     if setup.has_access {
         flags.extend(access::flags());
     }
+    if connect_handler::is_used(setup) {
+        // An embedded namespace closes the others.
+        flags.push(("backend-policies", "/*=builtin".to_owned()));
+    }
     if setup.has_size_limit {
         flags.push(("retention-count", backend::RETENTION_COUNT.to_string()));
     }
@@ -429,13 +436,17 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
 }
 
 /// What `roomcast serve` does.
-async fn serve(flags: Arc<Mutex<Flags>>) -> End {
+async fn serve(flags: Arc<Mutex<Flags>>, has_handler: bool) -> End {
     let load = move || -> Result<ServeConfig, ConfigErrors> {
         ServeConfig::check(Sources::collect(&flags.lock(), &|_| None))
     };
     let server = match load() {
         Ok(config) => Server::builder(config).without_log().reload(load),
         Err(errors) => return End::Refused(errors.to_string()),
+    };
+    let server = match has_handler {
+        true => server.namespace(connect_handler::NAMESPACE, connect_handler::namespace()),
+        false => server,
     };
     match server.run().await {
         Ok(()) => End::Stopped,

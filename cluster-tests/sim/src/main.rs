@@ -7,6 +7,7 @@
 //! - `clients`: the clients, and the checks of what they receive.
 //! - `cluster`: the nodes, their configuration and their supervisor.
 //! - `commands`: the commands of this program.
+//! - `connect_handler`: an embedded connect handler, and the check of its recovered sessions.
 //! - `customer`: the traffic of a namespace that is fenced, and its checks.
 //! - `damage`: damages stored data, and checks its repair.
 //! - `faults`: injects faults.
@@ -29,6 +30,7 @@ mod checks;
 mod clients;
 mod cluster;
 mod commands;
+mod connect_handler;
 mod customer;
 mod damage;
 mod faults;

@@ -32,6 +32,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("heartbeat in a call of its own", Call),
     ("heartbeat without a response", Call),
     ("room joined in the connect", Call),
+    ("session with a connect handler recovered", Call),
     ("backlog continued by a tick", Call),
     ("publish answered as a duplicate", Call),
     ("session recovered after a restore", Call),

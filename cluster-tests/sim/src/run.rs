@@ -126,6 +126,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     run.clients.start.notify_one();
     let backend = tokio::task::spawn_local(crate::backend::work(run));
     let access = tokio::task::spawn_local(crate::access::work(run));
+    tokio::task::spawn_local(crate::connect_handler::work(run));
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
         if let Some(moment) = step.after {

@@ -17,7 +17,7 @@ const HANDSHAKE_RETRIES: usize = 5;
 
 pub(crate) struct Socket {
     pub(crate) namespace: String,
-    pub(super) pid: Value,
+    pub(crate) pid: Value,
     link: Link,
 }
 
