@@ -5,12 +5,12 @@ import { json } from "node:stream/consumers";
 import { query } from "../database.mjs";
 
 async function handle({ type, auth, args }) {
-  if (type === "connect" && !await query(`admit ${auth.name}`)) return { reject: { message: "not welcome" } };
+  if (type === "connect") return await query(`admit ${auth.name}`) ? { accept: true } : { reject: { message: "not welcome" } };
   if (type === "connected") await query("connect");
   if (type !== "event") return {};
   await query(`work ${args[0]}`);
   await query(`finish ${args[0]}`);
-  return { operations: [{ emit: { rooms: [], event: "done", args } }], answer: args };
+  return { operations: [{ emit: { all: true, event: "done", args } }], answer: args };
 }
 
 await query("start");

@@ -109,7 +109,7 @@ class DocumentTest(unittest.TestCase):
         content = self.document["paths"]["/v1/follow"]["get"]["responses"]["200"]["content"]
         schemas = content["text/event-stream"]["x-events"]
         names = set()
-        with self.deployment.get("follow?namespace=/chat") as stream:
+        with self.deployment.get("follow?namespace=/chat&all=true") as stream:
             # The first item proves that the stream has its starting point.
             stream.peek()
             with contextlib.closing(Client(self.deployment.node, "/chat")) as ann:

@@ -10,5 +10,5 @@ await_ready 3001
 await_text 'True mark' publish.log
 head -1 publish.log | grep -P '^\S+ False$'
 curl -sf '127.0.0.1:4001/v1/history?namespace=/chat&room=lobby' | jq -e '[.events[].args] == [["ann", "hello"]]'
-curl -sf 127.0.0.1:4001/v1/publish -H 'content-type: application/json' -d '{"namespace":"/chat","event":"next"}'
+curl -sf 127.0.0.1:4001/v1/publish -H 'content-type: application/json' -d '{"namespace":"/chat","all":true,"event":"next"}'
 await_text 'True event' publish.log

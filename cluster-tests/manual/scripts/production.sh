@@ -31,14 +31,14 @@ for n in 1 2 3; do test -f node$n/data/node.json; done
 roomcast status --api https://127.0.0.11:4000 --ca-file ca/service.crt --token-file secrets/ops-token > status
 grep -A1 '^gateway' status | grep -q 127.0.0.14:5000
 
-# Strict mode rejects an empty list of rooms.
+# An empty list of rooms is rejected.
 empty() { api "/v1/$1" -H "authorization: Bearer $(cat secrets/ops-token)" -H 'content-type: application/json' -d "{\"rooms\":[],$2}"; }
 for path in publish emit-with-ack; do test "$(empty $path '"event":"e"')" = 400; done
 for verb in join leave; do test "$(empty sockets-$verb "\"$verb\":\"a\"")" = 400; done
 test "$(empty disconnect-sockets '"close":true')" = 400
 curl -sS --cacert ca/service.crt https://127.0.0.11:4000/v1/publish-batch -H "authorization: Bearer $(cat secrets/ops-token)" \
-  -H 'content-type: application/json' -d '{"publishes":[{"rooms":[],"event":"e"},{"event":"e"}]}' > batch
-grep -q 'rooms is empty.*"offset"' batch
+  -H 'content-type: application/json' -d '{"publishes":[{"rooms":[],"event":"e"},{"all":true,"event":"e"}]}' > batch
+grep -q 'names no room.*"offset"' batch
 
 # It also rejects a reloaded policy with a probable mistake.
 echo '"chat:${org}" = "join"' >> node3/policy.toml
