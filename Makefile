@@ -106,7 +106,7 @@ run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page o
 
 example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
 	@echo "Open http://127.0.0.1:$(PORT)/?namespace=/chat in two windows; @name sends to one person. Ctrl-C stops everything."
-	@PYTHONPATH=$(VENV)/stubs exec $(EXAMPLE)/run $(VENV)/bin/python $(PORT) \
+	@exec $(EXAMPLE)/run $(VENV)/bin/python $(PORT) \
 		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
 
 # Uses the same features as the tests, so that Cargo compiles the node only once.

@@ -45,6 +45,7 @@ mod no_leader;
 mod node_backend;
 mod observability;
 mod old_disk;
+mod omissions;
 mod openapi_forms;
 mod paging;
 mod partitions;
