@@ -17,6 +17,7 @@ const HOST = "127.0.0.1";
 /** The blocks of ports are those of cluster-tests/src/ports.rs, so that all languages can test at once. */
 const BLOCK = 20, LOWEST = 11_000, HIGHEST = 29_000;
 /** An unoptimised node on a busy machine can take many seconds. */
+const SECRET = "only-for-test-clusters-on-loopback";
 const READY_WITHIN_MS = 60_000;
 
 /** @type {Set<Cluster>} */
@@ -178,7 +179,8 @@ class Node {
   /** Resolves when the node is ready. */
   async start() {
     const cluster = this.#cluster;
-    const child = cluster.spawn([...cluster.command, ...this.identity, ...this.flags, "--client-addr", this.client, "--api-addr", this.api]);
+    const line = [...cluster.command, ...this.identity, ...this.flags, "--client-addr", this.client, "--api-addr", this.api];
+    const child = cluster.spawn(line, { ROOMCAST_SECRET: SECRET, ...cluster.env });
     this.process = child;
     const isReady = () => new Promise((resolve) => {
       const { ca } = cluster;

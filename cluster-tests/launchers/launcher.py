@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
+SECRET = "only-for-test-clusters-on-loopback"
 HOST = "127.0.0.1"
 # The blocks of ports are those of cluster-tests/src/ports.rs, so that all languages can test at once.
 BLOCK, LOWEST, HIGHEST = 20, 11_000, 29_000
@@ -80,7 +81,8 @@ class Node:
         addresses = [f"--client-addr={HOST}:{self.client_port}", f"--api-addr={HOST}:{self.api_port}"]
         command = [*self.command, *self.identity, *addresses]
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=log, stderr=log)
+            env = {"ROOMCAST_SECRET": SECRET, **self.env}
+            self.process = subprocess.Popen(command, cwd=self.folder, env=env, stdout=log, stderr=log)
 
     def kill(self) -> None:
         self.process.kill()

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-pub use self::launch::Role;
+pub use self::launch::{CLUSTER_SECRET, Role};
 pub use self::spec::ClusterSpec;
 use crate::credentials::{Credentials, Endpoint};
 use crate::disk::Disk;

@@ -2,36 +2,28 @@
 //! can be cut separately.
 //!
 //! The initial cluster list contains the mesh's addresses, and the mesh identifies a caller by its
-//! certificate. Nodes also advertise their own addresses, which would bypass a cut. Each node
-//! therefore has its own authority, and trusts only that and the mesh's.
+//! secret. Nodes also advertise their own addresses, which would bypass a cut. Each node
+//! therefore has its own secret, and accepts only that and the mesh's.
 //!
 //! A cut route behaves like a network that drops packets: only timeouts reveal it. TCP needs both
 //! directions, so a one-way failure appears as a node that can be called but cannot call.
 
-use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::tls::testing::proved_secret;
+use roomcast_platform::tls::{ClusterSecret, MemberTls, random_secret};
 use roomcast_testkit::proxy::{Mode, Verdict, delayed, pump};
 use tokio::io::split;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::sleep;
-use tokio_rustls::rustls::pki_types::{PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::authority::Authority;
 use crate::cluster::{Cluster, ClusterSpec};
 use crate::ports::loopback;
-
-/// The ALPN protocol between nodes.
-const PROTOCOL: &[u8] = b"h2";
 
 /// The routes between nodes. Dropping the mesh closes them.
 #[derive(Debug)]
@@ -45,25 +37,25 @@ pub struct Mesh {
 struct Node {
     /// The node's real peer address.
     peer: SocketAddr,
-    certificate: Vec<u8>,
     /// The round trip of the routes to this node.
     round_trip: Duration,
     /// The routes to this node, by caller.
     from: Vec<watch::Sender<Mode>>,
 }
 
-/// The TLS configurations with which the mesh accepts and forwards connections.
+/// The keys with which the mesh accepts and forwards connections.
 #[derive(Clone)]
 struct Ends {
-    acceptor: TlsAcceptor,
-    connector: TlsConnector,
+    tls: MemberTls,
+    /// The mesh's secret, and then each node's.
+    secrets: ClusterSecret,
 }
 
 impl Mesh {
     /// Starts a cluster whose nodes reach each other only through a mesh.
     ///
     /// # Errors
-    /// As [`Cluster::start`], or when the mesh has no port or certificate.
+    /// As [`Cluster::start`], or when the mesh has no port.
     pub async fn start(spec: &ClusterSpec) -> io::Result<(Cluster, Self)> {
         Self::start_delayed(spec, |_| Duration::ZERO).await
     }
@@ -77,27 +69,26 @@ impl Mesh {
         round_trip: impl Fn(usize) -> Duration,
     ) -> io::Result<(Cluster, Self)> {
         let mut cluster = Cluster::prepare(spec)?;
-        let (own, mut spec) = (Authority::new()?, spec.clone());
+        let (own, mut spec) = (random_secret(), spec.clone());
         let (mut nodes, mut listeners) = (Vec::new(), Vec::new());
-        let mut trusted = RootCertStore::empty();
+        let mut secrets = vec![own.clone()];
         for index in 0..cluster.addrs.len() {
-            let authority = Authority::new()?;
-            let trust = trusted.add(authority.der.clone().into());
-            trust.map_err(io::Error::other)?;
-            let directory = cluster.folder().join(format!("peer-{}", index + 1));
-            spec = secured(spec, index, &directory);
+            let secret = random_secret();
+            spec = spec.secret(index, &format!("{secret},{own}"));
+            secrets.push(secret);
             let listener = TcpListener::bind(loopback(0)).await?;
             cluster.addrs[index].known = listener.local_addr()?;
             listeners.push(listener);
             let open = || watch::Sender::new(Mode::Open);
             nodes.push(Node {
                 peer: cluster.addrs[index].peer,
-                certificate: certify(&authority, &own, &directory)?,
                 round_trip: round_trip(index),
                 from: cluster.addrs.iter().map(|_| open()).collect(),
             });
         }
-        let (nodes, ends) = (Arc::new(nodes), Ends::new(&own, trusted)?);
+        let secrets: ClusterSecret = secrets.join(",").parse().map_err(io::Error::other)?;
+        let tls = MemberTls::new(Some(&secrets));
+        let (nodes, ends) = (Arc::new(nodes), Ends { tls, secrets });
         let accept =
             |(to, listener)| tokio::spawn(accept(listener, to, nodes.clone(), ends.clone()));
         let accepting = listeners.into_iter().enumerate().map(accept).collect();
@@ -135,49 +126,6 @@ impl Drop for Mesh {
     }
 }
 
-/// Adds the flags for a node's certificates.
-fn secured(mut spec: ClusterSpec, index: usize, directory: &Path) -> ClusterSpec {
-    for (flag, file) in [("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")] {
-        let file = directory.join(file).display().to_string();
-        spec = spec.node_flag(index, &format!("--peer-tls-{flag}-file"), &file);
-    }
-    spec
-}
-
-/// Writes a node's certificates and returns the node's own. The node trusts its own authority and
-/// the mesh's.
-fn certify(authority: &Authority, mesh: &Authority, directory: &Path) -> io::Result<Vec<u8>> {
-    fs::create_dir(directory)?;
-    let certified = authority.write(directory)?;
-    let trusted = authority.pem.clone() + &mesh.pem;
-    fs::write(directory.join("ca.crt"), trusted)?;
-    Ok(certified.cert.der().to_vec())
-}
-
-impl Ends {
-    fn new(own: &Authority, nodes: RootCertStore) -> io::Result<Self> {
-        let (certified, nodes) = (own.sign()?, Arc::new(nodes));
-        let chain = vec![certified.cert.der().clone()];
-        let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der());
-        let key = key.map_err(io::Error::other)?;
-        let callers = WebPkiClientVerifier::builder(Arc::clone(&nodes)).build();
-        let mut server = ServerConfig::builder()
-            .with_client_cert_verifier(callers.map_err(io::Error::other)?)
-            .with_single_cert(chain.clone(), key.clone_key())
-            .map_err(io::Error::other)?;
-        server.alpn_protocols = vec![PROTOCOL.to_vec()];
-        let mut client = ClientConfig::builder()
-            .with_root_certificates(nodes)
-            .with_client_auth_cert(chain, key)
-            .map_err(io::Error::other)?;
-        client.alpn_protocols = vec![PROTOCOL.to_vec()];
-        Ok(Self {
-            acceptor: Arc::new(server).into(),
-            connector: Arc::new(client).into(),
-        })
-    }
-}
-
 async fn accept(listener: TcpListener, to: usize, nodes: Arc<Vec<Node>>, ends: Ends) {
     loop {
         let Ok((stream, _)) = listener.accept().await else {
@@ -195,10 +143,8 @@ async fn accept(listener: TcpListener, to: usize, nodes: Arc<Vec<Node>>, ends: E
 /// Forwards a connection until it ends.
 async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let caller = ends.acceptor.accept(stream).await?;
-    let shown = caller.get_ref().1.peer_certificates().unwrap_or_default();
-    let is_caller = |node: &Node| shown.first().is_some_and(|of| **of == *node.certificate);
-    let from = nodes.iter().position(is_caller);
+    let caller = ends.tls.accept(stream).await?;
+    let from = proved_secret(&caller, &ends.secrets).and_then(|place| place.checked_sub(1));
     let from = from.ok_or(io::ErrorKind::PermissionDenied)?;
     let route = &nodes[to].from[from];
     let mut mode = route.subscribe();
@@ -209,8 +155,7 @@ async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::
     }
     let stream = TcpStream::connect(nodes[to].peer).await?;
     stream.set_nodelay(true)?;
-    let name = ServerName::try_from("localhost").map_err(io::Error::other)?;
-    let called = ends.connector.connect(name, stream).await?;
+    let called = ends.tls.connect(stream).await?;
     let (caller_read, caller_write) = split(caller);
     let (called_read, called_write) = split(called);
     let (delay, mut tasks) = (nodes[to].round_trip / 2, JoinSet::new());

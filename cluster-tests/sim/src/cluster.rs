@@ -313,6 +313,8 @@ impl Cluster {
         let mut flags = self.identity_flags(node);
         flags.extend(self.settings.borrow().iter().cloned());
         flags.extend(fixed_flags(self.setup, self.rules.get()));
+        // A node requires it, although simulated connections have no TLS.
+        flags.push(("secret", "s".repeat(32)));
         flags.push(("feature-level-max", node.feature_level.get().to_string()));
         if node.is_member() {
             flags.extend([

@@ -6,6 +6,9 @@ use std::path::PathBuf;
 use super::{Cluster, ClusterSpec};
 use crate::process::{Launch, NodeProcess, roomcast_binary};
 
+/// The secret of test clusters.
+pub const CLUSTER_SECRET: &str = "only-for-test-clusters-on-loopback";
+
 /// The role in which a process starts. Other nodes are identified by their index in the cluster.
 #[derive(Debug, Clone)]
 pub enum Role {
@@ -114,11 +117,14 @@ impl Cluster {
             args.splice(..0, shell.into_iter().chain(program));
             binary = PathBuf::from("/bin/sh");
         }
+        let secret = spec.secrets.get(&index).map_or(CLUSTER_SECRET, String::as_str);
+        let mut env = vec![("ROOMCAST_SECRET".to_owned(), secret.to_owned())];
+        env.extend(spec.env.iter().cloned());
         let launch = Launch {
             name: format!("node {number}"),
             binary,
             args,
-            env: spec.env.clone(),
+            env,
             log: self.folder.path().join(format!("node-{number}.log")),
         };
         Ok(if spec.is_bound {

@@ -36,6 +36,8 @@ pub struct ClusterSpec {
     pub binary: Option<PathBuf>,
     /// Added to the environment of every node.
     pub env: Vec<(String, String)>,
+    /// The secrets of the nodes that do not have the usual one, by index.
+    pub secrets: BTreeMap<usize, String>,
     /// Whether nodes exit with this program. See [`crate::process::Launch::bound_node`].
     pub is_bound: bool,
     /// Set if the client and API ports require TLS, and the API port a token.
@@ -61,6 +63,7 @@ impl ClusterSpec {
             disk_bytes: None,
             binary: None,
             env: Vec::new(),
+            secrets: BTreeMap::new(),
             is_bound: false,
             credentials: None,
         }
@@ -92,6 +95,13 @@ impl ClusterSpec {
     #[must_use]
     pub fn env(mut self, name: &str, value: &str) -> Self {
         self.env.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Replaces the `secret` of one node, by index from 0. An empty text means none.
+    #[must_use]
+    pub fn secret(mut self, index: usize, text: &str) -> Self {
+        self.secrets.insert(index, text.to_owned());
         self
     }
 

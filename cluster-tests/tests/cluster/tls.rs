@@ -1,20 +1,20 @@
-//! Tests TLS on three nodes: unmodified clients over `wss`, mutual authentication of nodes,
-//! untrusted peers, certificate rotation under load, and the migration of a running cluster to TLS.
+//! Tests TLS on three nodes: unmodified clients over `wss`, certificate rotation under load, and
+//! the cluster secret.
 
-use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::authority::Authority;
 use roomcast_cluster_tests::client::Client;
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{CLUSTER_SECRET, Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
 use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::publisher::PublishSpec;
 use roomcast_testkit::proxy::Route;
+use roomcast_testkit::wait::until;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,7 +22,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::fences::post;
-use crate::tokens::replace;
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -68,11 +67,7 @@ async fn answer(address: std::net::SocketAddr, bytes: &[u8]) -> Vec<u8> {
 #[ignore = "needs Node.js packages"]
 async fn official_clients_and_nodes_use_tls_and_untrusted_connections_fail() {
     let (old, ports) = certificates();
-    let (_, nodes) = certificates();
     let spec = with_certificate(ClusterSpec::new(3), "client", ports.path());
-    let spec = with_certificate(spec, "peer", nodes.path());
-    let ca = nodes.path().join("ca.crt").display().to_string();
-    let spec = spec.flag("--peer-tls-ca-file", &ca);
     let cluster = Cluster::start(&spec).await.unwrap();
     let driver = ExternalDriver::start().unwrap();
     let mut clients = Vec::new();
@@ -83,9 +78,8 @@ async fn official_clients_and_nodes_use_tls_and_untrusted_connections_fail() {
         clients.push(client);
     }
 
-    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    let said = answer(cluster.addrs[0].peer, preface).await;
     // The node sends at most a TLS alert.
+    let said = answer(cluster.addrs[0].peer, b"GET /readyz HTTP/1.1\r\n\r\n").await;
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
     let said = answer(cluster.addrs[0].client, b"GET /readyz HTTP/1.1\r\n\r\n").await;
     assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
@@ -131,7 +125,7 @@ async fn official_clients_and_nodes_use_tls_and_untrusted_connections_fail() {
         .unwrap();
     let remaining = (
         "roomcast_certificate_remaining_seconds",
-        &["port=\"peer\""][..],
+        &["port=\"client\""][..],
     );
     cluster
         .wait_metric(remaining, |sums| sums.iter().all(|left| *left > 1e6))
@@ -174,117 +168,113 @@ async fn operators_reach_a_port_with_tls() {
     assert!(!done, "{said}");
 }
 
-/// One configuration file per node, which the node reads at its next start.
-struct Files(TempDir);
+const NEW_SECRET: &str = "the-other-secret-of-these-tests-only";
 
-impl Files {
-    fn path(&self, node: usize) -> PathBuf {
-        self.0.path().join(format!("node-{node}.toml"))
-    }
+/// Stops a node gracefully, and starts it with these secrets.
+async fn restart_with(cluster: &mut Cluster, spec: &ClusterSpec, node: usize, secret: &str) {
+    cluster.nodes[node].terminate().unwrap();
+    let status = cluster.nodes[node].wait_exit(SOON).await.unwrap();
+    assert!(status.is_some(), "a drained node ends");
+    let spec = spec.clone().secret(node, secret);
+    let role = Role::of(&spec, node);
+    cluster.start_as(node, &spec, &role).unwrap();
+}
 
-    fn write(&self, node: usize, certificates: &Path, rule: Option<&str>) {
-        let mut text = String::new();
-        if let Some(rule) = rule {
-            for (key, file) in [("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")] {
-                let path = certificates.join(file);
-                writeln!(text, "peer_tls_{key}_file = {path:?}").unwrap();
-            }
-            writeln!(text, "peer_tls = {rule:?}").unwrap();
-        }
-        std::fs::write(self.path(node), text).unwrap();
-    }
+/// Waits for a line with all of these texts, which the node logs in its run number `run`.
+async fn wait_logged(cluster: &Cluster, node: usize, run: usize, texts: &[&str]) {
+    let is_logged = || {
+        let log = cluster.nodes[node].output();
+        let of_run = log.split("node starting").nth(run).unwrap_or_default();
+        let has_all = |line: &str| texts.iter().all(|text| line.contains(text));
+        of_run.lines().any(has_all)
+    };
+    until(&format!("node {node} logs {texts:?}"), is_logged).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Node.js packages"]
-async fn a_running_cluster_changes_to_tls_and_loses_nothing() {
-    let (_, certificates) = certificates();
-    let files = Files(tempfile::tempdir().unwrap());
-    let mut spec = ClusterSpec::new(3);
-    for node in 0..3 {
-        files.write(node, certificates.path(), None);
-        spec = spec.node_flag(node, "--config", files.path(node).to_str().unwrap());
-    }
+async fn three_rolling_restarts_rotate_the_secret_and_lose_nothing() {
+    let spec = ClusterSpec::new(3).gateways(1);
     let mut fixture = Fixture::open(&spec).await.unwrap();
+    fixture.cluster.wait_all_ready().await.unwrap();
     fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
     for subscriber in &fixture.subscribers {
         subscriber.proxy.route(Route::RoundRobin);
     }
     fixture.publish_everywhere(&PublishSpec::new("lobby"));
-    fixture.wait_acked(30, SOON).await;
-    for rule in ["optional", "required"] {
-        for node in 0..3 {
-            files.write(node, certificates.path(), Some(rule));
-            fixture.cluster.nodes[node].terminate().unwrap();
-            let status = fixture.cluster.nodes[node].wait_exit(SOON).await.unwrap();
-            assert!(status.expect("a drained node ends").success());
-            fixture.cluster.restart(node).await.unwrap();
-            fixture.wait_acked(30, SOON).await;
+    let (old, new) = (CLUSTER_SECRET, NEW_SECRET);
+    for secrets in [&[old, new][..], &[new, old], &[new]] {
+        for node in 0..4 {
+            restart_with(&mut fixture.cluster, &spec, node, &secrets.join(",")).await;
+            fixture.cluster.wait_ready(node).await.unwrap();
+            fixture.wait_acked(10, SOON).await;
         }
     }
-    let said = answer(fixture.cluster.addrs[1].peer, b"PRI * HTTP/2.0\r\n\r\n").await;
-    assert!(said.is_empty() || said[0] == 0x15, "{said:x?}");
-    fixture.finish("a change to TLS").await;
+    for node in &fixture.cluster.nodes {
+        let log = node.output();
+        assert!(!log.contains("another secret"), "{log}");
+        assert!(!log.contains(old) && !log.contains(new), "{log}");
+    }
+    restart_with(&mut fixture.cluster, &spec, 3, old).await;
+    wait_logged(&fixture.cluster, 3, 5, &["another secret"]).await;
+    restart_with(&mut fixture.cluster, &spec, 3, new).await;
+    fixture.cluster.wait_ready(3).await.unwrap();
+    fixture.finish("a rotation of the secret").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Node.js packages"]
-async fn a_change_of_the_peer_ca_loses_nothing_and_expels_a_node_with_the_old_certificate() {
-    /// The gateway that keeps its certificate. The three members and the other gateway precede it.
-    const STALE: usize = 4;
-    let ((old, stale), (new, next)) = (certificates(), certificates());
-    let (current, files) = (
-        tempfile::tempdir().unwrap(),
-        Files(tempfile::tempdir().unwrap()),
-    );
-    old.write(current.path()).unwrap();
-    let both = [&*old.pem, &new.pem].concat();
-    std::fs::write(stale.path().join("ca.crt"), &both).unwrap();
-    let mut spec = ClusterSpec::new(3).gateways(2);
-    for node in 0..=STALE {
-        let directory = if node == STALE { &stale } else { &current };
-        files.write(node, directory.path(), Some("required"));
-        spec = spec.node_flag(node, "--config", files.path(node).to_str().unwrap());
-    }
+async fn a_member_or_gateway_with_a_wrong_secret_is_rejected_with_the_reason_and_damages_nothing() {
+    let spec = ClusterSpec::new(3).gateways(1);
     let mut fixture = Fixture::open(&spec).await.unwrap();
     fixture.cluster.wait_all_ready().await.unwrap();
-    for node in 0..STALE {
-        fixture
-            .subscribe(fixture.official(), node, &["lobby"])
-            .await
-            .unwrap();
+    fixture.subscribe_everywhere(&["lobby"]).await.unwrap();
+    for subscriber in &fixture.subscribers {
+        subscriber.proxy.route(Route::RoundRobin);
     }
     fixture.publish_everywhere(&PublishSpec::new("lobby"));
-
-    // A file is replaced atomically, and half a pair is rejected, so each step is one reload.
-    let read = |name| {
-        (
-            name,
-            std::fs::read_to_string(next.path().join(name)).unwrap(),
-        )
-    };
-    let steps = [
-        vec![("ca.crt", both)],
-        vec![read("tls.key"), read("tls.crt")],
-        vec![read("ca.crt")],
-    ];
-    for (step, count) in steps.into_iter().zip(1_u8..) {
-        for (name, text) in step {
-            replace(&current.path().join(name), &text);
-        }
-        let reloads = ("roomcast_file_reloads_total", &["\"ok\""][..]);
-        let have_reloaded = |sums: &[f64]| sums[..STALE].iter().all(|sum| *sum >= count.into());
-        fixture
-            .cluster
-            .wait_metric(reloads, have_reloaded)
-            .await
-            .unwrap();
+    // The gateway accepts the members, but they do not accept it.
+    let wrong = [(3, format!("{NEW_SECRET},{CLUSTER_SECRET}")), (2, NEW_SECRET.to_owned())];
+    for (node, secret) in wrong {
+        restart_with(&mut fixture.cluster, &spec, node, &secret).await;
+        wait_logged(&fixture.cluster, node, 2, &["another secret"]).await;
+        wait_logged(&fixture.cluster, 0, 1, &["rejected", "another secret"]).await;
+        let event = json!({ "rooms": ["other"], "event": "e" });
+        let (status, response) = post(fixture.cluster.addrs[node], "/v1/publish", event).await;
+        assert!(status >= 500, "a wrong secret works: {response}");
         fixture.wait_acked(30, SOON).await;
+        restart_with(&mut fixture.cluster, &spec, node, CLUSTER_SECRET).await;
+        fixture.cluster.wait_ready(node).await.unwrap();
     }
+    fixture.finish("a wrong secret").await;
+}
 
-    let event = json!({ "rooms": ["other"], "event": "e" });
-    let (status, response) = post(fixture.cluster.addrs[STALE], "/v1/publish", event).await;
-    assert!(status >= 500, "the old certificate still works: {response}");
-    fixture.wait_acked(30, SOON).await;
-    fixture.finish("a change of the peer CA").await;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_node_needs_no_secret_and_then_accepts_no_other_node() {
+    let spec = ClusterSpec::new(1).gateways(1).secret(0, "");
+    let mut cluster = Cluster::prepare(&spec).unwrap();
+    for node in 0..2 {
+        let role = Role::of(&spec, node);
+        cluster.start_as(node, &spec, &role).unwrap();
+    }
+    cluster.wait_ready(0).await.unwrap();
+    wait_logged(&cluster, 1, 1, &["another secret, or none"]).await;
+    let node = json!({ "id": 2, "address": cluster.addrs[1].peer.to_string() });
+    let (status, response) = post(cluster.addrs[0], "/v1/add-node", node).await;
+    assert_ne!(status, 200, "{response}");
+    assert!(response.to_string().contains("openssl rand"), "{response}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_needs_the_secret_even_if_only_its_data_names_other_members() {
+    let spec = ClusterSpec::new(2);
+    let mut cluster = Cluster::start(&spec).await.unwrap();
+    cluster.nodes[0].kill9().unwrap();
+    let (id, members) = (1, vec![(1, 0)]);
+    let alone = Role::Listed { id, members };
+    cluster.start_as(0, &spec.secret(0, ""), &alone).unwrap();
+    let status = cluster.nodes[0].wait_exit(SOON).await.unwrap();
+    let log = cluster.nodes[0].output();
+    assert!(status.is_some_and(|status| !status.success()), "{log}");
+    assert!(log.contains("openssl rand -hex 32"), "{log}");
 }

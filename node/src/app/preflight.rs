@@ -79,8 +79,8 @@ impl Preflight {
     }
 
     /// Returns the TLS configuration for connections to peer ports.
-    pub(crate) fn peer_tls(&self) -> Option<&MemberTls> {
-        self.tls.members.as_ref()
+    pub(crate) fn peer_tls(&self) -> &MemberTls {
+        &self.tls.members
     }
 
     /// Returns the permission policy, which is empty without a policy file.

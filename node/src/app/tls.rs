@@ -1,25 +1,25 @@
-//! Loads the certificates of a node's ports before any port listens.
+//! Loads the certificates and keys of a node's ports before any port listens.
 
 use std::io;
 
 use roomcast_platform::shutdown::Tasks;
-use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, Plaintext, TlsPort};
+use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, SECRET_FORM, TlsPort};
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, Role};
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
 pub(super) struct PortTls {
     pub(super) client_port: Option<TlsPort>,
     pub(super) api_port: Option<TlsPort>,
-    pub(super) members: Option<MemberTls>,
+    pub(super) members: MemberTls,
 }
 
 impl PortTls {
     /// Reads all files. The configuration was validated, but the files may have changed since.
     ///
     /// # Errors
-    /// A file is unusable. The error names its configuration key.
+    /// A file is unusable, or the secret is missing. The error names its configuration key.
     pub(super) fn open(config: &NodeConfig) -> io::Result<Self> {
         let tls = &config.tls;
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
@@ -28,17 +28,17 @@ impl PortTls {
             opened.transpose().map_err(invalid_setting(key))
         };
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
-        let plain = match tls.members_may_be_plain {
-            true => Plaintext::Allowed,
-            false => Plaintext::Rejected,
-        };
-        let key = "peer-tls-cert-file";
-        let members = tls.members.clone();
-        let members = members.map(|files| MemberTls::open(key, files, plain));
+        let is_alone = config.role != Role::Gateway && config.identity.is_alone();
+        if tls.secret.is_none() && !is_alone {
+            let problem =
+                format!("secret is missing, and the cluster has other nodes; expected: \
+                 {SECRET_FORM}");
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
+        }
         Ok(Self {
             client_port: port("client", client, &tls.client_port, CLIENT_PROTOCOLS)?,
             api_port: port("api", api, &tls.api_port, API_PROTOCOLS)?,
-            members: members.transpose().map_err(invalid_setting(key))?,
+            members: MemberTls::new(tls.secret.as_ref()),
         })
     }
 
@@ -54,10 +54,6 @@ impl PortTls {
                 "api-tls-cert-file",
                 tls.api_port.as_ref().map(TlsPort::verify),
             ),
-            (
-                "peer-tls-cert-file",
-                tls.members.as_ref().map(MemberTls::verify),
-            ),
         ];
         outcomes
             .into_iter()
@@ -69,9 +65,6 @@ impl PortTls {
     pub(super) fn watch(&self, tasks: &Tasks) {
         for port in [&self.client_port, &self.api_port].into_iter().flatten() {
             tasks.spawn(port.clone().watch(tasks.token()));
-        }
-        if let Some(members) = &self.members {
-            tasks.spawn(members.clone().watch(tasks.token()));
         }
     }
 }

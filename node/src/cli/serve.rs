@@ -39,6 +39,7 @@ pub(super) struct Args {
 
 pub(super) fn flags() -> impl Iterator<Item = Arg> {
     let keys = KEYS.iter().filter(|key| key.section != Section::Dev);
+    let keys = keys.filter(|key| key.has_flag());
     [&FILE_KEY].into_iter().chain(keys).map(settings::flag)
 }
 

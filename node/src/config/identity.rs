@@ -86,6 +86,11 @@ impl NodeIdentity {
         }
     }
 
+    /// Whether the configuration names no other node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.initial_cluster.len() <= 1 && self.seeds.iter().all(|seed| *seed == self.address)
+    }
+
     fn read_static_member(reader: &mut Reader) -> Self {
         if reader.explicit_text("bootstrap-expect").is_some() {
             let problem = "has no effect without seeds".to_owned();

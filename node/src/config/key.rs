@@ -78,6 +78,11 @@ impl Key {
         }
     }
 
+    /// Whether the key has a flag. Every user of a machine can read a command line.
+    pub(crate) fn has_flag(&self) -> bool {
+        self.flag != "secret"
+    }
+
     /// Whether the value names a file or a directory.
     pub(crate) fn is_path(&self) -> bool {
         ["DIR", "FILE"].contains(&self.value)

@@ -32,18 +32,14 @@ impl KeyFiles {
         add("jwt-key-file", jwt.key_file.as_ref(), in_public_keys);
         let client = tls.client_port.as_ref();
         let api = tls.api_port.as_ref();
-        let peer = tls.members.as_ref().map(|files| &files.own);
         for (certificate_flag, key_flag, files) in [
             ("client-tls-cert-file", "client-tls-key-file", client),
             ("api-tls-cert-file", "api-tls-key-file", api),
-            ("peer-tls-cert-file", "peer-tls-key-file", peer),
         ] {
             let certificate = files.map(|files| &files.certificate);
             add(certificate_flag, certificate, in_certificates);
             add(key_flag, files.map(|files| &files.key), in_private_key);
         }
-        let peer_ca = tls.members.as_ref().map(|files| &files.ca);
-        add("peer-tls-ca-file", peer_ca, in_certificates);
         let outgoing_ca = tls.outgoing_ca_file.as_ref();
         add("outgoing-ca-file", outgoing_ca, in_certificates);
         Self(all)

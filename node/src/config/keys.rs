@@ -66,6 +66,9 @@ keys_table! {
     Node "initial-cluster" "ID=HOST:PORT,…"
         "IDs and peer addresses of the nodes that bootstrap the cluster, including this node. \
          After bootstrap, the list only provides addresses to try";
+    Node "secret" "SECRET,…"
+        "Secret with which the nodes of a cluster authenticate each other: at least 32 random \
+         characters. A node uses the first one, and accepts all. Only a single node needs none";
     Node "role" "ROLE" = "all"
         "Role of this node: all (votes, stores data and serves clients), core (serves no clients) \
          or gateway (serves clients, without a vote or a disk)";
@@ -121,16 +124,6 @@ keys_table! {
         "PEM certificate chain for the API port. With it, the API port requires TLS";
     Node "api-tls-key-file" "FILE"
         "Private key for --api-tls-cert-file. Both files are reloaded when they change";
-    Node "peer-tls-cert-file" "FILE"
-        "PEM certificate chain that this node presents to other nodes (mutual TLS)";
-    Node "peer-tls-key-file" "FILE"
-        "Private key for --peer-tls-cert-file. Both files are reloaded when they change";
-    Node "peer-tls-ca-file" "FILE"
-        "PEM certificate of the CA that signs node certificates. Any certificate from this CA is \
-         trusted as a cluster node";
-    Node "peer-tls" "RULE" = "required"
-        "Whether other nodes must use TLS once peer certificates are set: required, or optional \
-         to also accept nodes without TLS";
     Node "trusted-proxies" "ADDRESS,…"
         "Proxies that are trusted to report the client's IP address, as addresses or CIDR ranges. \
          Example: 10.0.0.7,192.168.0.0/16,fd00::/8 [default: none]";

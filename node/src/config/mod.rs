@@ -15,7 +15,7 @@
 //! - `mode`, `role`, `node_id`, `identity`: what the node is, and how it discovers its cluster.
 //! - `raft`: replication and storage.
 //! - `cluster`, `overrides`, `room_rules`: the replicated settings.
-//! - `listen`, `tls`: the ports' addresses and certificates.
+//! - `listen`, `tls`: the ports' addresses and certificates, and the cluster secret.
 //! - `engine`, `http`, `proxies`, `rates`: client connections and their limits.
 //! - `backends`, `webhooks`: namespaces that applications serve.
 //! - `jwt`, `issuers`: verification of client tokens.
@@ -100,7 +100,7 @@ pub use role::Role;
 pub use roomcast_types::namespace_pattern::{Fit, NamespacePattern};
 pub(crate) use scopes::{Scope, TokenNamespaces, covers};
 pub use sources::{Lookup, Sources};
-pub use tls::{CertificateFiles, MemberFiles};
+pub use tls::{CertificateFiles, ClusterSecret};
 pub use tokens::ApiTokens;
 pub(crate) use tokens::Principal;
 pub(crate) use variables::variable_warnings;

@@ -17,12 +17,19 @@ use super::warnings::Warning;
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// The text of a key, and its source.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub(crate) struct RawValue {
     pub(crate) text: String,
     pub(crate) origin: Origin,
     /// For a relative path in the file that exists nowhere: the second place that was tried.
     pub(crate) also_missing: Option<PathBuf>,
+}
+
+/// Omits the text, which can be a secret.
+impl std::fmt::Debug for RawValue {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.origin)
+    }
 }
 
 /// The text of every key that is set or has a default, and the errors found so far.

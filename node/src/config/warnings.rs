@@ -192,20 +192,6 @@ impl NodeConfig {
     /// Finds the ports that strangers can reach and use.
     fn port_warnings(&self) -> Vec<Warning> {
         let mut all = Vec::new();
-        if let Some(address) = self.listen.exposed(Port::Peer)
-            && (self.tls.members.is_none() || self.tls.members_may_be_plain)
-        {
-            let (flag, state) = match self.tls.members {
-                Some(_) => ("peer-tls", "is optional"),
-                None => ("peer-tls-ca-file", "is not set"),
-            };
-            let problem = format!(
-                "{state}, so anyone who can reach the peer port {address} can act as a node"
-            );
-            let expected =
-                "required peer certificates, a private peer_addr, or peer in firewalled_ports";
-            all.push(Warning::advice(flag, problem, expected));
-        }
         if let Some(address) = self.listen.exposed(Port::Api)
             && self.api.tokens.is_none()
         {

@@ -28,10 +28,9 @@ pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
 
 fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
-    let (peer_tls, nodes) = match (&config.tls.members, config.tls.members_may_be_plain) {
-        (Some(_), false) => ("yes", "nodes with a certificate issued by peer-tls-ca-file"),
-        (Some(_), true) => ("optional", "anyone who can reach it"),
-        (None, _) => ("no", "anyone who can reach it"),
+    let nodes = match config.tls.secret {
+        Some(_) => "nodes with the cluster secret",
+        None => "no other node, because no secret is set",
     };
     [
         PortAccess {
@@ -49,7 +48,7 @@ fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
         PortAccess {
             port: "peer",
             address: config.listen.peer,
-            tls: peer_tls,
+            tls: "yes",
             open_to: nodes.to_owned(),
         },
     ]

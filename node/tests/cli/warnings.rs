@@ -41,25 +41,28 @@ fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node(
     for (flag, path) in [
         ("jwt-secret-file", write("secret", &format!("KEY={SECRET}"))),
         ("jwt-key-file", write("keys", KEY_SET)),
-        ("api-token-file", write("tokens", &format!("'{SECRET}'"))),
-        ("peer-tls-cert-file", peer.own.certificate),
-        ("peer-tls-key-file", peer.own.key.clone()),
-        ("peer-tls-ca-file", peer.ca),
+        ("api-tls-cert-file", tls.own.certificate),
+        ("api-tls-key-file", tls.own.key.clone()),
+        ("outgoing-ca-file", tls.ca),
     ] {
         flags += &format!(" --{flag} {}", path.display());
     }
     let variables = [("ROOMCAST_RETENSION", "1h")];
     let checked = printed(&format!("config check {flags}"), &variables);
     let node = Node::start_with(dir.path(), &format!("roomcast serve {flags}"), &variables);
-    for text in [checked, node.log(), status(&node)] {
+    let (port, ca) = (node.port + 1, write("trusted", &ca));
+    let line = format!(
+        "status --api https://localhost:{port} --ca-file {}",
+        ca.display()
+    );
+    for text in [checked, node.log(), printed(&line, &[])] {
         for warning in [
             "ROOMCAST_RETENSION is an unknown variable, and is ignored; did you mean \
              ROOMCAST_RETENTION?",
             "jwt_secret_file line 1 has a variable name",
             "jwt_key_file key 2 is skipped",
-            "api_token_file line 1 has a pair of quotes",
-            "peer_tls_key_file is readable by all users",
-            "peer_tls_ca_file has the block PKCS7 in line 1",
+            "api_tls_key_file is readable by all users",
+            "outgoing_ca_file has the block PKCS7 in line 1",
         ] {
             assert_eq!(text.matches(warning).count(), 1, "{warning}:\n{text}");
         }
@@ -70,10 +73,7 @@ fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node(
     write("tokens", SECRET);
     write("secret", &format!("'{SECRET}'"));
     until_blocking("the warnings follow the changed files", || {
-        let text = status(&node);
-        text.contains("jwt_secret_file line 1 has a pair of quotes")
-            && !text.contains("peer_tls_key_file")
-            && !text.contains("api_token_file")
+        !printed(&line, &[]).contains("api_tls_key_file")
     });
 }
 

@@ -4,7 +4,6 @@
 use std::process::Command;
 use std::time::Duration;
 
-use roomcast_cluster_tests::authority::Authority;
 use roomcast_cluster_tests::cluster::{Cluster, Role};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::operator::{Discovery, stop};
@@ -130,28 +129,19 @@ async fn a_wiped_first_seed_that_starts_before_the_other_seeds_rejoins_their_clu
 }
 
 #[tokio::test]
-async fn a_wiped_first_seed_with_other_tls_settings_does_not_bootstrap_again() {
-    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let [right, other_authority] = directories.each_ref().map(|directory| {
-        Authority::new().unwrap().write(directory.path()).unwrap();
-        let file = |name: &str| directory.path().join(name).display().to_string();
-        spec()
-            .flag("--peer-tls-cert-file", &file("tls.crt"))
-            .flag("--peer-tls-key-file", &file("tls.key"))
-            .flag("--peer-tls-ca-file", &file("ca.crt"))
-    });
+async fn a_wiped_first_seed_with_another_secret_does_not_bootstrap_again() {
+    let right = spec();
     let mut site = Site::with(right.clone(), Discovery::Seeds, 1).await;
     site.grow().await;
     let role = Role::Seeded {
         seeds: ALL.into(),
         expect: Some(1),
     };
-    for wrong in [spec(), other_authority] {
-        site.cluster.wipe(0).unwrap();
-        site.cluster.start_as(0, &wrong, &role).unwrap();
-        wait_not_ready(&site.cluster, 0, "peer TLS settings").await;
-        site.assert_first_node_acknowledges_nothing().await;
-    }
+    site.cluster.wipe(0).unwrap();
+    let wrong = spec().secret(0, &"w".repeat(32));
+    site.cluster.start_as(0, &wrong, &role).unwrap();
+    wait_not_ready(&site.cluster, 0, "both have the same secret").await;
+    site.assert_first_node_acknowledges_nothing().await;
     site.cluster.nodes[0].kill9().unwrap();
     site.cluster.start_as(0, &right, &role).unwrap();
     site.assert_serves().await;

@@ -68,7 +68,7 @@ async fn a_proxy_gets_the_whole_url_of_a_plain_request_with_credentials_in_heade
 #[tokio::test]
 async fn https_uses_a_tunnel_and_trusts_a_private_ca_only_if_it_is_configured() {
     let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-    let files = crate::tls::testing::member(directory.path(), &authority);
+    let files = crate::tls::testing::port_files(directory.path(), &authority);
     let (chain, key) = (chain(&files.own.certificate), private_key(&files.own.key));
     let config = ServerConfig::builder().with_no_client_auth();
     let config = config.with_single_cert(chain.unwrap(), key.unwrap());

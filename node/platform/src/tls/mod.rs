@@ -1,4 +1,4 @@
-//! TLS for all ports, with certificates that are reloaded when their files change.
+//! TLS for all ports. Certificates are reloaded when their files change.
 //!
 //! - `certificate`: loads certificates and keys.
 //! - `validity`: verifies the node's own certificates, and finds their expiry time.
@@ -6,8 +6,9 @@
 //! - `port`: server TLS for the client and API ports.
 //! - `stream`: a TCP stream with optional TLS.
 //! - `bounded`: bounds the send buffer of a client's connection.
-//! - `members`: mutual TLS between nodes.
-//! - `member_stream`: ends a connection between nodes when the peer's CA is removed.
+//! - `secret`: the cluster secret, and the keys that are derived from it.
+//! - `members`, `member_keys`, `member_stream`: mutual TLS between nodes, with those keys.
+//! - `mismatch`: explains why two nodes cannot authenticate each other.
 //! - `trust`: client TLS for outgoing HTTP requests.
 //! - `failure`: the handshake timeout and failure metric.
 //! - `testing`: generates certificates for tests.
@@ -22,7 +23,10 @@ mod port;
 mod members;
 mod stream;
 
+mod member_keys;
 mod member_stream;
+mod mismatch;
+mod secret;
 
 mod trust;
 
@@ -43,9 +47,9 @@ pub use bounded::BoundedTls;
 pub use certificate::CertificateFiles;
 pub use certificate::{chain, pair, private_key, roots};
 pub use member_stream::MemberStream;
-pub use members::Plaintext;
-pub use members::{MemberFiles, MemberTls};
+pub use members::MemberTls;
 pub use port::TlsPort;
 pub use port::{API_PROTOCOLS, CLIENT_PROTOCOLS};
+pub use secret::{ClusterSecret, SECRET_FORM, random_secret};
 pub use stream::MaybeTlsStream;
 pub use trust::Trust;

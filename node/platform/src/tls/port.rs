@@ -106,7 +106,7 @@ pub(super) fn load(
     let certificate = files.read()?;
     guard.check(
         verify_without_roots(&certificate.key.cert).map_err(|error| {
-            let problem = describe(&error, "the rest of the file", "serverAuth");
+            let problem = describe(&error);
             format!("`{}` {problem}", files.certificate.display())
         }),
     )?;

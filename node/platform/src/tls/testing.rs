@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 
-use super::{CertificateFiles, MemberFiles};
+use super::members::key_pairs;
+use super::{CertificateFiles, ClusterSecret, MaybeTlsStream, MemberStream};
 
 /// A certificate authority.
 pub struct Authority {
@@ -67,12 +68,30 @@ impl Issued {
     }
 }
 
-/// Writes the files for mutual TLS to a node's directory.
-pub fn member(directory: &Path, authority: &Authority) -> MemberFiles {
-    let ca: PathBuf = directory.join("ca.crt");
+/// The files of a port with TLS.
+pub struct PortFiles {
+    /// The port's certificate and key.
+    pub own: CertificateFiles,
+    /// The certificate of the CA.
+    pub ca: PathBuf,
+}
+
+/// Writes a new certificate, its key and its CA to a directory.
+pub fn port_files(directory: &Path, authority: &Authority) -> PortFiles {
+    let ca = directory.join("ca.crt");
     std::fs::write(&ca, &authority.pem).unwrap();
-    MemberFiles {
+    PortFiles {
         own: authority.issue().write(directory),
         ca,
     }
+}
+
+/// The position in `secrets` of the one that the other end of a connection has proved.
+pub fn proved_secret(stream: &MemberStream, secrets: &ClusterSecret) -> Option<usize> {
+    let MaybeTlsStream::Tls(stream) = &stream.0 else {
+        return None;
+    };
+    let shown = stream.get_ref().1.peer_certificates()?;
+    let pairs = key_pairs(secrets).unwrap();
+    pairs.iter().position(|pair| pair.cert == shown)
 }

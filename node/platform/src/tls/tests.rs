@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use super::testing::{Authority, member};
+use super::testing::{Authority, proved_secret};
 use super::*;
 
 /// Returns both ends of a new connection.
@@ -111,132 +111,118 @@ async fn a_plaintext_client_is_rejected_immediately() {
     assert_eq!(failure::reason(&error), "not_tls");
 }
 
+/// A list of secrets, each of which repeats one letter.
+fn secrets(letters: &str) -> ClusterSecret {
+    let each = letters.chars().map(|letter| letter.to_string().repeat(32));
+    Vec::from_iter(each).join(",").parse().unwrap()
+}
+
+/// Returns the byte that each of two nodes receives from the other, or its error.
+async fn exchange(near: &MemberTls, far: &MemberTls) -> [Result<u8, String>; 2] {
+    let (dialed, accepted) = connection(&listener().await).await;
+    let dialing = async { near.connect(dialed).await?.read_u8().await };
+    let accepting = async {
+        far.accept(accepted).await?.write_u8(1).await?;
+        Ok(1)
+    };
+    let (near, far) = tokio::join!(dialing, accepting);
+    [near, far].map(|end| end.map_err(|error| error.to_string()))
+}
+
 #[tokio::test]
-async fn peers_authenticate_each_other_only_by_their_ca() {
-    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let (ours, theirs) = (Authority::new(), Authority::new());
-    let authorities = [&ours, &ours, &theirs];
-    let open = |index: usize, plain| {
-        let files = member(directories[index].path(), authorities[index]);
-        MemberTls::open("peer-tls-cert-file", files, plain).unwrap()
-    };
-    let required = [0, 1, 2].map(|index| open(index, Plaintext::Rejected));
-    let optional = open(0, Plaintext::Allowed);
-    let meet = async |near: &MemberTls, far: &MemberTls| {
-        let listener = listener().await;
-        let address = listener.local_addr().unwrap();
-        let dialing = near.connect(|| TcpStream::connect(address));
-        let accepting = async {
-            let (stream, _) = listener.accept().await.unwrap();
-            far.accept(stream).await
-        };
-        let (near, far) = tokio::join!(dialing, accepting);
-        (near.map_err(|e| e.to_string()), far)
-    };
-    for (near, far) in [
-        (&required[0], &required[1]),
-        (&optional, &required[1]),
-        (&required[1], &optional),
-    ] {
-        let (near, far) = meet(near, far).await;
-        assert!(matches!(near, Ok(MaybeTlsStream::Tls(_))), "{near:?}");
-        assert!(matches!(far, Ok(MaybeTlsStream::Tls(_))), "{far:?}");
+async fn nodes_connect_only_if_each_lists_the_first_secret_of_the_other() {
+    let lists = ["a", "ab", "ba", "b", "c"];
+    for (near, far) in lists.iter().flat_map(|near| lists.map(|far| (*near, far))) {
+        let is_accepted = near.contains(&far[..1]) && far.contains(&near[..1]);
+        let ends = [near, far].map(|list| MemberTls::new(Some(&secrets(list))));
+        for end in exchange(&ends[0], &ends[1]).await {
+            assert_eq!(end.is_ok(), is_accepted, "{near} to {far}: {end:?}");
+            assert!(end.err().is_none_or(|it| it.contains("another secret")));
+        }
     }
-    let (near, far) = meet(&required[2], &required[0]).await;
-    let untrusted = near.unwrap_err();
-    assert!(
-        untrusted.contains("invalid peer certificate"),
-        "{untrusted}"
+    let ends = exchange(&MemberTls::new(None), &MemberTls::new(None)).await;
+    assert!(ends.iter().all(Result::is_err), "{ends:?}");
+}
+
+#[tokio::test]
+async fn a_public_key_without_its_secret_is_rejected_at_either_end() {
+    let node = MemberTls::new(Some(&secrets("a")));
+    let [known, other] = ["a", "b"].map(|list| members::key_pairs(&secrets(list)).unwrap());
+    let mut mixed = other[0].clone();
+    mixed.cert.clone_from(&known[0].cert);
+    let stranger = MemberTls::with_keys(vec![mixed], true).unwrap();
+    for (near, far) in [(&node, &stranger), (&stranger, &node)] {
+        let ends = exchange(near, far).await;
+        assert!(ends.iter().all(Result::is_err), "{ends:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_proves_its_first_secret() {
+    let [near, far] = ["ba", "ab"].map(|list| MemberTls::new(Some(&secrets(list))));
+    let (dialed, accepted) = connection(&listener().await).await;
+    let (near, far) = tokio::join!(near.connect(dialed), far.accept(accepted));
+    let proved = [near, far].map(|end| proved_secret(&end.unwrap(), &secrets("ab")));
+    assert_eq!(proved, [Some(0), Some(1)]);
+}
+
+/// Nodes of different releases must derive equal keys. OpenSSL computed this one.
+#[test]
+fn the_key_of_a_secret_never_changes() {
+    let public = &members::key_pairs(&secrets("a")).unwrap()[0].cert[0];
+    let digits = Vec::from_iter(public.iter().map(|byte| format!("{byte:02x}")));
+    assert_eq!(
+        digits.concat(),
+        "302a300506032b6570032100004e896c5bf1d7c480eb91dc0afceb88fb61e6dbf731ab157f315773c093afee"
     );
-    assert_eq!(failure::reason(&far.unwrap_err()), "refused_by_client");
-
-    // A client that trusts the cluster's CA but has no certificate.
-    let (near, far) = connection(&listener().await).await;
-    let trust = trust(&ours);
-    let (near, far) = tokio::join!(trust.secure("localhost:1", near), required[0].accept(far));
-    assert_eq!(failure::reason(&far.unwrap_err()), "no_certificate");
-    let mut answer = Vec::new();
-    near.unwrap().read_to_end(&mut answer).await.unwrap_err();
-    assert_eq!(answer, b"");
 }
 
-/// Connects two nodes. Returns the end of `near`, which dials, and the end of `far`.
-async fn link(near: &MemberTls, far: &MemberTls) -> [MemberStream; 2] {
-    let listener = listener().await;
-    let address = listener.local_addr().unwrap();
-    let accepting = async { far.accept(listener.accept().await?.0).await };
-    let (dialed, accepted) = tokio::join!(near.connect(|| TcpStream::connect(address)), accepting);
-    [(dialed, near), (accepted, far)].map(|(end, tls)| MemberStream::new(end.unwrap(), Some(tls)))
-}
-
-async fn send_byte(from: &mut MemberStream, to: &mut MemberStream) -> std::io::Result<u8> {
-    from.write_u8(1).await?;
-    from.flush().await?;
-    to.read_u8().await
-}
-
-#[tokio::test]
-async fn only_the_removal_of_its_ca_ends_a_peer_connection_in_either_direction() {
-    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (old, new) = (Authority::new(), Authority::new());
-    let both = [&*old.pem, &new.pem].concat();
-    let [node, peer] = [(&directories[0], &new), (&directories[1], &old)].map(|(directory, ca)| {
-        let files = member(directory.path(), ca);
-        std::fs::write(&files.ca, &both).unwrap();
-        MemberTls::open("peer-tls-cert-file", files, Plaintext::Rejected).unwrap()
-    });
-    let mut links = [link(&node, &peer).await, link(&peer, &node).await];
-    let [mut unused, _peer_end] = link(&node, &peer).await;
-    new.issue().write(directories[0].path());
-    for (cas, is_valid, stays_open) in [
-        (&*both, true, true),
-        ("", false, true),
-        (&new.pem, true, false),
+#[test]
+fn a_short_or_unexpanded_secret_is_rejected_without_being_quoted() {
+    let good = random_secret();
+    assert!(format!(" {good} ,{good}\n").parse::<ClusterSecret>().is_ok());
+    for (text, problem) in [
+        (String::new(), "only 0 characters in entry 1"),
+        (format!("{good},"), "only 0 characters in entry 2"),
+        (format!("{good},{}", &good[..31]), "only 31 characters"),
+        (format!("{good}\n{good}"), "whitespace"),
+        (format!("${{{good}}}"), "a bracket in entry 1"),
     ] {
-        std::fs::write(directories[0].path().join("ca.crt"), cas).unwrap();
-        assert_eq!(node.configs.reload_now(), is_valid);
-        for [near, far] in &mut links {
-            assert_eq!(send_byte(near, far).await.is_ok(), stays_open);
-            assert_eq!(send_byte(far, near).await.is_ok(), stays_open);
-        }
+        let error = text.parse::<ClusterSecret>().unwrap_err();
+        assert!(error.contains(problem), "{error}");
+        assert!(!error.contains(&good[..8]), "{error}");
     }
-    unused.write_u8(1).await.unwrap_err();
+    assert_eq!(format!("{:?}", secrets("a")), "ClusterSecret");
 }
 
 #[tokio::test]
-async fn a_node_with_optional_tls_connects_to_plaintext_peers() {
-    let directory = tempfile::tempdir().unwrap();
-    let files = member(directory.path(), &Authority::new());
-    let [optional, required] = [Plaintext::Allowed, Plaintext::Rejected]
-        .map(|plain| MemberTls::open("k", files.clone(), plain));
-    let (optional, required) = (optional.unwrap(), required.unwrap());
-    for (node, taken) in [(&optional, true), (&required, false)] {
-        let (mut near, far) = connection(&listener().await).await;
-        near.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
-            .await
-            .unwrap();
-        let link = node.accept(far).await;
-        assert_eq!(
-            matches!(link, Ok(MaybeTlsStream::Plain(_))),
-            taken,
-            "{link:?}"
-        );
-    }
+async fn a_peer_of_an_earlier_version_is_named_in_either_direction() {
+    let node = MemberTls::default();
+    let assert_named = |outcome: std::io::Result<MemberStream>, cause: &str| {
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.contains("0.4.0") && error.contains(cause), "{error}");
+    };
     // A node without TLS starts by sending its HTTP/2 settings.
-    let listener = listener().await;
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move {
-        while let Ok((mut stream, _)) = listener.accept().await {
-            stream
-                .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
-                .await
-                .unwrap();
-        }
-    });
-    let link = optional.connect(|| TcpStream::connect(address)).await;
-    assert!(matches!(link, Ok(MaybeTlsStream::Plain(_))), "{link:?}");
-    let link = required.connect(|| TcpStream::connect(address)).await;
-    assert!(link.is_err());
+    let (near, mut far) = connection(&listener().await).await;
+    far.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+    assert_named(node.connect(near).await, "no TLS");
+    let (mut near, far) = connection(&listener().await).await;
+    near.write_all(b"PRI * HTTP/2.0").await.unwrap();
+    near.shutdown().await.unwrap();
+    assert_named(node.accept(far).await, "no TLS");
+
+    let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
+    let files = ca.issue().write(directory.path());
+    let port = TlsPort::open("peer", "key", files, &["h2"]).unwrap();
+    let (near, far) = connection(&listener().await).await;
+    let (near, _) = tokio::join!(node.connect(near), port.accept(far));
+    assert_named(near, "peer certificates");
+    let mut client = (*trust(&ca).0).clone();
+    client.alpn_protocols = vec![b"h2".to_vec()];
+    let client = Trust(client.into());
+    let (near, far) = connection(&listener().await).await;
+    let (_, far) = tokio::join!(client.secure("localhost:1", near), node.accept(far));
+    assert_named(far, "peer certificates");
 }
 
 #[test]
@@ -244,15 +230,13 @@ fn a_reload_is_accepted_only_if_the_certificate_verifies() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
     let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
-    let files = member(directory.path(), &ca);
-    assert_eq!(MemberTls::verify(&files), Ok(()));
     let year = |year| rcgen::date_time_ymd(year, 1, 1);
     let usage = |usage| ca.issue_with(|it| it.extended_key_usages = vec![usage]);
     let is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let mut wrong_chain = Authority::new().issue();
     wrong_chain.pem += &ca.pem;
     for (issued, cause, serves_clients) in [
-        (usage(ServerAuth), "clientAuth", true),
+        (usage(ServerAuth), "", true),
         (usage(ClientAuth), "serverAuth", false),
         (ca.issue_until(year(2001)), "has expired", false),
         (
@@ -260,18 +244,16 @@ fn a_reload_is_accepted_only_if_the_certificate_verifies() {
             "not valid yet",
             false,
         ),
-        (ca.issue_with(|it| it.is_ca = is_ca), "CA:FALSE", true),
-        (Authority::new().issue(), "not signed by", true),
+        (ca.issue_with(|it| it.is_ca = is_ca), "", true),
+        (Authority::new().issue(), "", true),
         (wrong_chain, "not signed by", false),
     ] {
-        issued.write(directory.path());
+        let files = issued.write(directory.path());
         let guard = validity::ReloadGuard::default();
-        assert!(members::load(&files, &guard).is_ok(), "the first load");
-        let error = members::load(&files, &guard).err().expect(cause);
-        assert!(error.contains(cause), "{error}");
-        assert_eq!(MemberTls::verify(&files), Err(error));
-        let error = port::load(&files.own, API_PROTOCOLS, &guard).err();
-        assert_eq!(TlsPort::verify(&files.own).err(), error);
+        let load = || port::load(&files, API_PROTOCOLS, &guard).err();
+        assert_eq!(load(), None, "the first load");
+        let error = load();
+        assert_eq!(TlsPort::verify(&files).err(), error);
         assert_eq!(error.is_none(), serves_clients, "{cause}: {error:?}");
         assert!(error.is_none_or(|error| error.contains(cause)));
     }

@@ -36,7 +36,7 @@ impl ReloadGuard {
 }
 
 /// Verifies a server's certificate, regardless of its names.
-pub(super) fn verify_server(
+fn verify_server(
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
@@ -72,8 +72,7 @@ fn is_ca(error: &CertificateError) -> bool {
 }
 
 /// Describes a failed verification, continuing a sentence that begins with the file's name.
-/// `issuers` says where the issuer was expected, and `usages` lists the required key usages.
-pub(super) fn describe(error: &Error, issuers: &str, usages: &str) -> String {
+pub(super) fn describe(error: &Error) -> String {
     let Error::InvalidCertificate(error) = error else {
         return format!("has a certificate that cannot be verified: {error}");
     };
@@ -81,12 +80,11 @@ pub(super) fn describe(error: &Error, issuers: &str, usages: &str) -> String {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "has expired",
         CertificateError::NotValidYetContext { .. } => "is not valid yet",
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            &format!("is not signed by any CA in {issuers}")
+            "is not signed by any CA in the rest of the file"
         }
         CertificateError::InvalidPurposeContext { .. } => {
-            &format!("lacks an extended key usage; expected {usages}")
+            "lacks an extended key usage; expected serverAuth"
         }
-        _ if is_ca(error) => "belongs to a CA; expected basicConstraints=CA:FALSE",
         _ => &format!("cannot be verified: {error}"),
     };
     format!("has a certificate that {problem}")

@@ -14,7 +14,7 @@ use crate::api::ChangeError;
 use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::members::{memberships, set_voters};
-use crate::peers::{PeerAddress, QUERY_TIMEOUT};
+use crate::peers::{PeerAddress, QUERY_TIMEOUT, SECRET_FORM};
 use crate::rules::change::{Membership, has_vote, pending};
 use crate::rules::plan::stands_in_for;
 
@@ -76,6 +76,11 @@ impl Consensus {
     #[doc(hidden)]
     pub async fn add_learner(&self, node: PeerAddress) -> Result<(), ChangeError> {
         let state = self.member_state().ok_or_else(not_leader)?;
+        if !state.local.peers.tls.has_secret() {
+            let reason = format!(
+"this node has no secret, so it accepts no other node; expected: {SECRET_FORM}");
+            return Err(ChangeError::Refused { group: 0, reason });
+        }
         let guard = state.group(0).change_lock.lock().await;
         let first = state.led_group_zero()?;
         let membership = first.membership();

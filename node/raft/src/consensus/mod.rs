@@ -207,9 +207,9 @@ impl Consensus {
         let files = SmallFiles::new(&config.data_dir);
         let repaired = small_files::repair_at_start(&files).await;
         let rate = config.transfer_bytes_per_second;
-        let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory);
+        let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory, outside.tls);
         let peers = peers.with_heartbeat(config.timings.heartbeat);
-        let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
+        let peers = Arc::new(peers.with_waits(outside.waits));
         peers.contacts.load(&config.data_dir);
         let generations = startup::begin_generation(&config, &files, stored.as_ref()).await?;
         let advertised = outside.advertised;
@@ -239,6 +239,7 @@ impl Consensus {
         let wal = progress::with_progress(&peers.waits, reading, opened).await;
         members::check_removed(&local, wal.as_ref().ok(), &responses).await?;
         let wal = wal?;
+        members::check_alone(&local, &wal).await?;
         let groups = start_groups(&config, &identity, &wal, &local, machine).await?;
         catch_up::allow_elections(&local.generations.barrier, &groups, identity.initialized);
         local.groups.get_or_init(|| groups.clone());

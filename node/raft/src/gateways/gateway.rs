@@ -50,8 +50,9 @@ impl Gateway {
             &[],
             config.transfer_bytes_per_second,
             memory,
+            outside.tls,
         );
-        let peers = Arc::new(peers.with_waits(outside.waits).with_tls(outside.tls));
+        let peers = Arc::new(peers.with_waits(outside.waits));
         let groups = Arc::new(Mutex::new(Vec::new()));
         let raft_handler = GatewayHandler {
             peers: Arc::clone(&peers),

@@ -4,7 +4,6 @@
 use futures_util::future::join_all;
 use roomcast_proto::peer as pb;
 use tokio::time::timeout;
-use tonic::Code;
 
 use super::survey::resolve;
 use crate::peers::{MemberTls, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
@@ -16,7 +15,7 @@ use crate::peers::{MemberTls, QUERY_TIMEOUT, connect_lazily, peer_client, root_c
 /// One line for each address, if no node has sent a measurement.
 pub async fn measure_state(
     addresses: &[String],
-    tls: Option<&MemberTls>,
+    tls: &MemberTls,
 ) -> Result<pb::MeasureStateResponse, Vec<String>> {
     let at_name = async |name: &String| {
         let mut nodes = resolve(name, QUERY_TIMEOUT).await;
@@ -36,7 +35,7 @@ pub async fn measure_state(
 
 async fn measure_one(
     address: &str,
-    tls: Option<&MemberTls>,
+    tls: &MemberTls,
 ) -> Result<pb::MeasureStateResponse, String> {
     let failed = |reason: &str| format!("{address}: {reason}");
     let channel = connect_lazily(address, tls).ok_or_else(|| failed("the address is not valid"))?;
@@ -48,9 +47,6 @@ async fn measure_one(
     .await
     {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) if status.code() == Code::Unimplemented => {
-            Err(failed("the node runs version 0.3.0 or earlier"))
-        }
         Ok(Err(status)) => Err(failed(&root_cause(&status))),
         Err(_) => Err(failed("the request timed out")),
     }

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use roomcast_platform::edge::{TcpStream, lookup_host};
 use roomcast_proto::peer as pb;
 use roomcast_types::limits::CALLER_REMEMBERED;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::other_cluster;
@@ -17,8 +17,6 @@ use crate::local::LocalNode;
 use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
 use crate::rules::PeerResponses;
 
-/// The first bytes of an HTTP/2 connection. A peer port with TLS responds to them with an alert.
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Asks every address that this node can know: its members, its configuration, every address of
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
@@ -152,7 +150,7 @@ pub(crate) async fn identify_one(
     request: pb::IdentifyRequest,
     limit: Duration,
 ) -> Result<pb::IdentifyResponse, String> {
-    let channel = connect_lazily(address, peers.tls.as_ref());
+    let channel = connect_lazily(address, &peers.tls);
     let mut client = peer_client(channel.ok_or("the address is not valid")?);
     let response = tokio::time::timeout(limit, client.identify(request)).await;
     match response.map_err(|_| "the request timed out")? {
@@ -189,10 +187,7 @@ async fn has_server(address: &str) -> bool {
     let Ok(Ok(mut stream)) = timeout(QUERY_TIMEOUT, TcpStream::connect(address)).await else {
         return false;
     };
-    let first_byte = timeout(QUERY_TIMEOUT, async {
-        stream.write_all(HTTP2_PREFACE).await?;
-        stream.read_u8().await
-    });
+    let first_byte = timeout(QUERY_TIMEOUT, stream.read_u8());
     !matches!(first_byte.await, Ok(Err(_)))
 }
 

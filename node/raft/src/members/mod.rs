@@ -42,7 +42,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, MembershipError, RaftError};
 use openraft::{ChangeMembers, Instant as _, Precondition};
 pub(super) use reconcile::watch;
-pub(super) use removal::{check_removed, last_membership};
+pub(super) use removal::{check_alone, check_removed, last_membership};
 use roomcast_platform::edge::is_planted;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::VOTER_SILENT_AFTER;

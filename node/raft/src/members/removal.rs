@@ -1,4 +1,5 @@
 //! How a node learns that it was removed: its leader falls silent, and a survey confirms it.
+//! This file also has the checks of the stored membership at startup.
 
 use std::io;
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::api::StartError;
 use crate::convert::{log_id_to_wire, membership_to_wire};
 use crate::identify::survey::survey;
 use crate::local::LocalNode;
-use crate::peers::QUERY_TIMEOUT;
+use crate::peers::{QUERY_TIMEOUT, SECRET_FORM};
 use crate::rules::PeerResponses;
 use crate::rules::rejoin::was_removed;
 use crate::storage::blocking::blocking;
@@ -69,6 +70,25 @@ pub(crate) async fn check_removed(
         node: local.peers.node_id(),
         cluster: local.peers.cluster_id().to_owned(),
     })
+}
+
+/// A node without a secret does not start if its log has other members; its log is closed then.
+pub(crate) async fn check_alone(local: &LocalNode, wal: &Wal) -> Result<(), StartError> {
+    if local.peers.tls.has_secret() {
+        return Ok(());
+    }
+    let (read, dir) = (wal.clone(), local.data_dir.clone());
+    let last = blocking(move || last_membership(&read, &dir)).await;
+    let membership = last.ok().and_then(|last| last.membership);
+    if membership.is_none_or(|it| it.nodes.len() <= 1) {
+        return Ok(());
+    }
+    let wal = wal.clone();
+    edge::spawn_blocking(move || wal.close()).await.ok();
+    Err(StartError::Config(format!(
+        "secret is missing, and the data directory's cluster has other nodes; expected: \
+         {SECRET_FORM}"
+    )))
 }
 
 /// The newest membership of group 0, before the group has started. Blocks.

@@ -46,15 +46,16 @@ impl Waits {
 
 /// How a starting node presents itself to peers and operators.
 ///
-/// By default, the node is reached at its address in the initial cluster.
+/// By default, the node is reached at its address in the initial cluster, and only by nodes in
+/// the same process.
 #[derive(Debug, Clone, Default)]
 pub struct Outside {
     /// The addresses that this node advertises to its peers, in order of preference.
     pub advertised: Vec<String>,
     /// Receives a description of what this node is waiting for.
     pub waits: Waits,
-    /// The TLS configuration for peer connections, if any.
-    pub tls: Option<MemberTls>,
+    /// The TLS configuration for peer connections.
+    pub tls: MemberTls,
 }
 
 /// This node's view of a cluster member.

@@ -65,4 +65,5 @@ pub(crate) use peers::{Peers, connect_lazily, peer_client};
 pub(crate) use port::{PeerPort, PortHandle};
 pub(crate) use prober::Prober;
 pub use roomcast_platform::tls::MemberTls;
+pub(crate) use roomcast_platform::tls::SECRET_FORM;
 pub(crate) use settings::QUERY_TIMEOUT;

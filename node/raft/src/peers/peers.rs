@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -15,7 +14,7 @@ use roomcast_platform::cadence::Cadence;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
-use roomcast_platform::tls::{MaybeTlsStream, MemberStream, MemberTls};
+use roomcast_platform::tls::{MemberStream, MemberTls};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
@@ -103,8 +102,8 @@ pub struct Peers {
     /// This node's memory.
     #[doc(hidden)]
     pub memory: Arc<Memory>,
-    /// The TLS configuration for peer connections, if any.
-    pub(crate) tls: Option<MemberTls>,
+    /// The TLS configuration for peer connections.
+    pub(crate) tls: MemberTls,
 }
 
 impl Peers {
@@ -114,6 +113,7 @@ impl Peers {
         configured: &[PeerAddress],
         bulk_rate: u64,
         memory: Arc<Memory>,
+        tls: MemberTls,
     ) -> Self {
         Self {
             node_id: AtomicU64::new(node_id),
@@ -131,7 +131,7 @@ impl Peers {
             heartbeats: Mutex::default(),
             cadence: Cadence::new(Timings::regional().heartbeat),
             bulk: Bandwidth::new(bulk_rate),
-            tls: None,
+            tls,
             memory,
         }
     }
@@ -145,11 +145,6 @@ impl Peers {
     pub(crate) fn with_heartbeat(self, interval: Duration) -> Self {
         let cadence = Cadence::new(interval);
         Self { cadence, ..self }
-    }
-
-    /// Sets the TLS configuration.
-    pub(crate) fn with_tls(self, tls: Option<MemberTls>) -> Self {
-        Self { tls, ..self }
     }
 
     /// Returns this node's ID.
@@ -331,7 +326,7 @@ impl Peers {
             _ => Liveness::Data(lost),
         };
         let window = stream_window_bytes(&self.memory);
-        let channel = lazy_channel(&address, self.tls.as_ref(), liveness, window)?;
+        let channel = lazy_channel(&address, &self.tls, liveness, window)?;
         channels.insert((node, class), (address, channel.clone()));
         if class == Class::Control {
             // The stream would stay at the former address.
@@ -373,13 +368,13 @@ impl Peers {
 }
 
 /// Creates a channel that connects on first use and reconnects after a failure.
-pub(crate) fn connect_lazily(address: &str, tls: Option<&MemberTls>) -> Option<Channel> {
+pub(crate) fn connect_lazily(address: &str, tls: &MemberTls) -> Option<Channel> {
     lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES)
 }
 
 fn lazy_channel(
     address: &str,
-    tls: Option<&MemberTls>,
+    tls: &MemberTls,
     liveness: Liveness,
     stream_window: u32,
 ) -> Option<Channel> {
@@ -401,7 +396,7 @@ fn lazy_channel(
         .initial_stream_window_size(stream_window)
         .initial_connection_window_size(CLIENT_WINDOW_BYTES);
     let watch = move |stream| TokioIo::new(Watched::new(stream, liveness));
-    Some(endpoint.connect_with_connector_lazy(connector(tls.cloned()).map_response(watch)))
+    Some(endpoint.connect_with_connector_lazy(connector(tls.clone()).map_response(watch)))
 }
 
 /// Builds the connector of a channel.
@@ -411,7 +406,7 @@ fn lazy_channel(
 /// or after the peer has restarted. Each attempt therefore runs in a task, and a result that no
 /// request has awaited is discarded.
 fn connector(
-    tls: Option<MemberTls>,
+    tls: MemberTls,
 ) -> impl Service<Uri, Response = MemberStream, Error = BoxError, Future: Send> + Send + 'static {
     service_fn(move |address: Uri| {
         let tls = tls.clone();
@@ -419,7 +414,7 @@ fn connector(
             loop {
                 let (address, tls) = (address.clone(), tls.clone());
                 let attempt =
-                    async move { (connect(&address, tls.as_ref()).await, Instant::now()) };
+                    async move { (connect(&address, &tls).await, Instant::now()) };
                 match AbortOnDropHandle::new(edge::spawn(attempt)).await? {
                     (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
                     // No ping has checked this connection since.
@@ -431,21 +426,14 @@ fn connector(
     })
 }
 
-async fn connect(address: &Uri, tls: Option<&MemberTls>) -> Result<MemberStream, BoxError> {
-    let dial = || {
+async fn connect(address: &Uri, tls: &MemberTls) -> Result<MemberStream, BoxError> {
+    let secured = async {
         let stream = edge::connector(CONNECT_TIMEOUT).oneshot(address.clone());
-        async { stream.await.map(TokioIo::into_inner) }
+        let stream = stream.await.map_err(io::Error::other)?;
+        tls.connect(stream.into_inner()).await
     };
-    let Some(tls) = tls else {
-        return Ok(MemberStream::new(
-            MaybeTlsStream::Plain(dial().await?),
-            None,
-        ));
-    };
-    let secured = tls.connect(|| dial().map_err(io::Error::other));
     let secured = timeout(TLS_CONNECT_TIMEOUT, secured).await;
-    let secured = secured.map_err(io::Error::from)??;
-    Ok(MemberStream::new(secured, Some(tls)))
+    Ok(secured.map_err(io::Error::from)??)
 }
 
 /// Creates a gRPC client with the message size limits for peers.
@@ -457,8 +445,6 @@ pub(crate) fn peer_client(channel: Channel) -> PeerClient<Channel> {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_platform::tls::Plaintext;
-    use roomcast_platform::tls::testing::{Authority, member};
     use tokio::net::TcpListener;
     use tonic::Code;
 
@@ -466,12 +452,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_busy_node_has_time_for_its_handshake() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = member(folder.path(), &Authority::new());
-        let tls = MemberTls::open("test", files, Plaintext::Rejected).unwrap();
+        let tls = MemberTls::default();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let mut client = peer_client(connect_lazily(&address, Some(&tls)).unwrap());
+        let mut client = peer_client(connect_lazily(&address, &tls).unwrap());
         tokio::spawn(async move { client.vote(pb::VoteRequest::default()).await });
         let (stream, _) = listener.accept().await.unwrap();
         tokio::time::sleep(CONNECT_TIMEOUT.mul_f32(1.3)).await;
@@ -482,19 +466,33 @@ mod tests {
     async fn a_connection_that_no_request_awaited_is_replaced() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
-        let mut attempt = Box::pin(connector(None).oneshot(address.parse().unwrap()));
+        let tls = MemberTls::default();
+        let mut attempt = Box::pin(connector(tls.clone()).oneshot(address.parse().unwrap()));
         assert!(futures_util::poll!(&mut attempt).is_pending());
+        let accept = async || tls.accept(listener.accept().await?.0).await;
         // The peer restarts while nothing polls the attempt.
-        drop(listener.accept().await.unwrap());
+        drop(accept().await.unwrap());
         tokio::time::sleep(2 * KEEPALIVE_INTERVAL).await;
-        let _connection = attempt.await.unwrap();
-        let second = timeout(10 * CONNECT_TIMEOUT, listener.accept()).await;
+        let (connection, second) = tokio::join!(attempt, timeout(10 * CONNECT_TIMEOUT, accept()));
+        connection.unwrap();
         assert!(second.is_ok(), "the request got the closed connection");
+    }
+
+    /// Versions before 0.5.0 call without TLS, and log the root cause.
+    #[tokio::test]
+    async fn a_caller_without_tls_learns_why_it_is_rejected() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
+        tokio::spawn(async move { MemberTls::default().accept(listener.accept().await?.0).await });
+        let called = peer_client(channel).vote(pb::VoteRequest::default()).await;
+        let cause = crate::peers::root_cause(&called.unwrap_err());
+        assert!(cause.contains("requires a cluster secret"), "{cause}");
     }
 
     #[test]
     fn only_messages_for_this_cluster_and_node_are_accepted() {
-        let peers = Peers::new(2, &[], 1, Memory::of_machine());
+        let peers = Peers::new(2, &[], 1, Memory::of_machine(), MemberTls::default());
         let header = |cluster: &str, from, to| pb::Header {
             cluster_id: cluster.into(),
             from,

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::listener::accept;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_platform::tls::{MaybeTlsStream, MemberStream};
+use roomcast_platform::tls::MemberStream;
 use roomcast_proto::peer::peer_server::PeerServer;
 use roomcast_types::limits::PEER_MESSAGE_BYTES_MAX;
 use tokio::task::{JoinHandle, JoinSet};
@@ -98,11 +98,7 @@ impl PeerPort {
                 (stream, remote) = accept(&listener) => {
                     let (tls, service) = (tls.clone(), service.clone());
                     connections.spawn(async move {
-                        let link = match &tls {
-                            None => Ok(MaybeTlsStream::Plain(stream)),
-                            Some(tls) => tls.accept(stream).await,
-                        };
-                        match link.map(|link| MemberStream::new(link, tls.as_ref())) {
+                        match tls.accept(stream).await {
                             Ok(link) => serve(link, service, window).await,
                             Err(error) => log_rejection(remote, &error),
                         }

@@ -107,7 +107,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
             if Some(&candidate) == before.as_ref() {
                 continue;
             }
-            let client = connect_lazily(&candidate, self.peers.tls.as_ref()).map(peer_client);
+            let client = connect_lazily(&candidate, &self.peers.tls).map(peer_client);
             if let Ok(ProbeResponse::Verified) = self.send_probe(node, client).await {
                 tracing::info!(
                     node,

@@ -7,7 +7,7 @@ use roomcast_platform::memory::Memory;
 
 /// The TCP connect timeout.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The connect timeout with TLS. Starting nodes perform many handshakes at once, and a shorter
+/// The timeout including TLS. Starting nodes perform many handshakes at once, and a shorter
 /// timeout would make busy nodes repeat them.
 pub(super) const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 /// A failure to connect that has waited this long for a request says nothing about the present.

@@ -35,7 +35,7 @@ pub(super) enum Copied {
 impl<'a> Source<'a> {
     /// Returns `None` if the address is invalid.
     pub(super) fn new(local: &'a LocalNode, node: NodeId, address: &str) -> Option<Self> {
-        let client = peer_client(connect_lazily(address, local.peers.tls.as_ref())?);
+        let client = peer_client(connect_lazily(address, &local.peers.tls)?);
         Some(Self {
             local,
             node,

@@ -25,7 +25,7 @@
 //! running voter calls its members within that time. The node listens 4 s longer if an address is
 //! silent, because other nodes may be starting. A call from a member of any cluster prevents a
 //! bootstrap. A configured address that has a server but returns no response also prevents it,
-//! because that server may be a member that hangs or has different TLS settings.
+//! because that server may be a member that hangs or has another secret.
 
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
@@ -66,7 +66,7 @@ pub(crate) struct Candidate<'a> {
     /// A member of some cluster that has called this node recently.
     pub(crate) called_by: Option<NodeId>,
     /// A configured address whose server gave no response, and the error. It may be a member that
-    /// hangs or has other TLS settings; the calls of such a member do not arrive either.
+    /// hangs or has another secret; the calls of such a member do not arrive either.
     pub(crate) unidentified: Option<(&'a str, &'a str)>,
     pub(crate) listened: Listened,
 }
@@ -127,7 +127,7 @@ pub(crate) fn decide<'a>(me: Candidate<'_>, responses: &'a [PeerResponse]) -> St
         return Step::Wait(format!(
             "the server at {address} to respond ({error}): it may be a member of an existing \
              cluster, so this node does not bootstrap a new one. Check that both have the same \
-             peer TLS settings"
+             secret"
         ));
     }
     let Some(token) = me.ready else {

@@ -3,7 +3,7 @@
 //!
 //! A sole founder that loses its disk while all other members are down cannot know that a cluster
 //! exists, so it bootstraps a second cluster. This also happens if its configuration names no other
-//! member and its TLS settings reject their calls.
+//! member and it lacks their secret.
 //!
 //! A cluster's age is determined by the wall-clock time of its bootstrap or restore. A cluster that
 //! was created by version 0.1.0 counts as older than any other. Every member of the stopped cluster

@@ -14,7 +14,7 @@
 //! it later. It listens for as long as an empty node does. If its disk is in doubt, every address
 //! that it knows must respond. If it has led alone and later learns that the cluster had grown, its
 //! log has forked. It then stops serving permanently, as a younger cluster does, and must be
-//! replaced. A rolled-back sole voter whose TLS settings reject the other members cannot learn that
+//! replaced. A rolled-back sole voter that lacks the other members' secret cannot learn that
 //! the cluster had grown, because it does not wait for a server that may be unrelated. Only the
 //! groups in which the node is the sole voter count in this check: a node may stop while its
 //! cluster grows, and the groups that have already grown may change without it.

@@ -93,7 +93,7 @@ impl Seeds {
         peers: &Peers,
         address: &str,
     ) -> Result<pb::AdmitResponse, String> {
-        let channel = connect_lazily(address, peers.tls.as_ref());
+        let channel = connect_lazily(address, &peers.tls);
         let mut client = peer_client(channel.ok_or("the address is not valid")?);
         let request = pb::AdmitRequest {
             address: self.own.clone(),

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::{Cluster, GROUPS, until};
 use crate::convert::{log_id_to_wire, vote_to_wire};
 use crate::peers::RaftHandler;
-use crate::peers::{connect_lazily, peer_client};
+use crate::peers::{MemberTls, connect_lazily, peer_client};
 use crate::types::Vote;
 use crate::{ENTRY_BYTES_MAX, ProposeError, ReadError};
 
@@ -179,7 +179,7 @@ async fn one_node_is_a_whole_cluster() {
 async fn messages_with_a_wrong_header_are_rejected() {
     let mut cluster = Cluster::running(3).await;
     let consensus = &cluster.node(0).consensus;
-    let mut client = peer_client(connect_lazily(&cluster.specs[1].address, None).unwrap());
+    let mut client = peer_client(connect_lazily(&cluster.specs[1].address, &MemberTls::default()).unwrap());
     let right = consensus.header(2);
     let mut renew = async |header: pb::Header| {
         let request = pb::RenewRequest {

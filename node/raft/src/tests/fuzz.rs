@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::*;
 use crate::convert::*;
 use crate::offline::{InitialCluster, NewDirectory, Reserved, StoppedNode};
-use crate::peers::{Peers, connect_lazily, peer_client};
+use crate::peers::{MemberTls, Peers, connect_lazily, peer_client};
 use crate::safety::generation::{self, Generations};
 use crate::storage::identity;
 use crate::storage::log_store::to_record;
@@ -344,7 +344,7 @@ async fn send_snapshot(
         .map(|meta| pb::SnapshotMeta { membership, ..meta });
     let steps = [Step::Offer(offer), Step::Chunk(chunk)];
     let steps = stream::iter(steps.map(|step| pb::SnapshotRequest { step: Some(step) }));
-    let mut client = peer_client(connect_lazily(&cluster.specs[0].address, None).unwrap());
+    let mut client = peer_client(connect_lazily(&cluster.specs[0].address, &MemberTls::default()).unwrap());
     let mut responses = client.snapshot(steps).await?.into_inner();
     while responses.message().await?.is_some() {}
     Ok(())
@@ -385,7 +385,7 @@ fn fuzz_requests_to_a_running_node() {
     fuzz::run(1, |mutator| {
         runtime().block_on(async {
             let mut cluster = lone_node().await;
-            let channel = connect_lazily(&cluster.specs[0].address, None).unwrap();
+            let channel = connect_lazily(&cluster.specs[0].address, &MemberTls::default()).unwrap();
             let mut is_accepted = false;
             for _ in 0..60 {
                 let sent = send(&cluster, channel.clone(), mutator).boxed_local();
@@ -450,7 +450,7 @@ fn fuzz_small_files_of_a_data_directory() {
         Generations::begin(SmallFiles::new(dir), 9)
             .unwrap()
             .advance();
-        Peers::new(1, &[], 1, roomcast_platform::memory::Memory::of_machine())
+        Peers::new(1, &[], 1, roomcast_platform::memory::Memory::of_machine(), MemberTls::default())
             .contacts
             .load(dir);
         match stored_groups(dir) {

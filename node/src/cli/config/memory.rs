@@ -16,7 +16,7 @@ const GROWTH_DIVISOR: u64 = 8;
 const MARGIN_DIVISOR: u64 = 10;
 
 /// Returns the text to print, or the reason why the limit is too low.
-pub(super) async fn check(config: &NodeConfig, tls: Option<&MemberTls>) -> Result<String, String> {
+pub(super) async fn check(config: &NodeConfig, tls: &MemberTls) -> Result<String, String> {
     let mut addresses = config.identity.seeds.clone();
     if addresses.is_empty() {
         let members = config.identity.initial_cluster.iter();

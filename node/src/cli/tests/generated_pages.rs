@@ -79,13 +79,16 @@ fn setting_row(key: &Key, command: &Command) -> String {
     let readers = command.get_subcommands();
     let readers =
         readers.filter(|command| has_flag(command, FILE_KEY.flag) && has_flag(command, key.flag));
-    let readers: Vec<_> = readers.map(Command::get_name).collect();
+    let (flag, readers) = match key.has_flag() {
+        true => (flag_with_value(key.flag, key.value), readers.map(Command::get_name).collect()),
+        false => ("No flag".to_owned(), vec!["serve"]),
+    };
     let (help, default) = take_note(key.help, "default");
     let default = key.default.map(code).or(default.as_deref().map(markdown));
     format!(
         "| `{}` | {}<br>`{}` | {} | {} | {}. |\n",
         key.path(),
-        flag_with_value(key.flag, key.value),
+        flag,
         key.variable(),
         default.unwrap_or_default(),
         readers.join(", "),

@@ -19,7 +19,7 @@ use crate::config::cluster::ClusterSection;
 use crate::config::engine::EngineSection;
 use crate::config::observing::ObservingSection;
 use crate::config::overrides::NamespaceRetentions;
-use crate::config::tls::{CertificateFiles, MemberFiles, TlsSection};
+use crate::config::tls::{CertificateFiles, TlsSection};
 use crate::config::{
     BackendsSection, CorsOrigins, CountedAddresses, HttpSection, Member, NamespacePattern,
     NodeConfig, Policy, RatesSection, Webhook, WebhookSecret, WebhooksSection,
@@ -254,22 +254,18 @@ view! {
     rooms_per_namespace
 }
 
-/// TLS settings of this node's ports. A port without a certificate uses plaintext.
+/// TLS settings of the client and API ports. A port without a certificate uses plaintext.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsConfig {
     /// The client port's certificate.
     pub client_port: Option<CertificateFiles>,
     /// The API port's certificate.
     pub api_port: Option<CertificateFiles>,
-    /// The certificate and CA for mutual TLS between nodes.
-    pub members: Option<MemberFiles>,
-    /// Whether nodes without TLS are accepted too.
-    pub members_may_be_plain: bool,
 }
 
 view! {
     TlsConfig of TlsSection:
-    client_port, api_port, members, members_may_be_plain
+    client_port, api_port
 }
 
 /// The sources of verification keys for client tokens, and the claims that tokens must have.

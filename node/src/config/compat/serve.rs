@@ -11,7 +11,7 @@ use super::sections::{
 };
 use super::view::{View, view};
 use crate::config::{
-    ApiOpen, ApiTokens, ConfigErrors, Mode, NodeConfig, Role, Sources, TrustedProxies,
+    ApiOpen, ApiTokens, ClusterSecret, ConfigErrors, Mode, NodeConfig, Role, Sources, TrustedProxies,
 };
 
 /// The validated configuration of one node.
@@ -35,6 +35,8 @@ pub struct ServeConfig {
     pub peer_addr: SocketAddr,
     /// The nodes that bootstrap the cluster, including `node_id`. Empty for a gateway.
     pub initial_cluster: InitialCluster,
+    /// The secret with which nodes authenticate each other. Only a single node needs none.
+    pub secret: Option<ClusterSecret>,
     /// This node's role.
     pub role: Role,
     /// The `host:port` addresses at which to discover the cluster. Empty with `initial_cluster`.
@@ -89,7 +91,7 @@ view! {
     role, zone, mode, jwt, policy_file, tls, trusted_proxies, cluster, cluster_given, engine, rates,
     http, webhooks, backends, observing, node_id = identity.node_id, data_dir = identity.data_dir,
     initial_cluster = identity.initial_cluster, seeds = identity.seeds,
-    bootstrap_expect = identity.bootstrap_expect, groups = raft.groups,
+    bootstrap_expect = identity.bootstrap_expect, groups = raft.groups, secret = tls.secret,
     disk_reserve_bytes = raft.disk_reserve_bytes,
     snapshot_every_entries = raft.snapshot_every_entries,
     transfer_bytes_per_second = raft.transfer_bytes_per_second, advertise_peer = identity.address,

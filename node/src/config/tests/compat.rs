@@ -1,6 +1,6 @@
 //! Tests the conversion between `NodeConfig` and the released `ServeConfig`.
 
-use roomcast_platform::tls::testing::{Authority, member};
+use roomcast_platform::tls::testing::{Authority, port_files};
 use tempfile::TempDir;
 
 use super::values::VALID_VALUES;
@@ -18,7 +18,7 @@ fn files() -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     let copy = |name, from| write(name, &std::fs::read_to_string(from).unwrap());
-    let tls = member(dir.path(), &Authority::new());
+    let tls = port_files(dir.path(), &Authority::new());
     copy("certificate", tls.own.certificate);
     copy("private", tls.own.key);
     copy("authority", tls.ca);

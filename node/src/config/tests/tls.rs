@@ -1,13 +1,13 @@
-//! Tests incomplete and mismatched certificate settings.
+//! Tests incomplete and mismatched certificate settings, and the cluster secret.
 
-use roomcast_platform::tls::testing::{Authority, member};
+use roomcast_platform::tls::testing::{Authority, port_files};
 
 use super::*;
 
 #[test]
 fn an_incomplete_set_of_tls_files_is_rejected_with_the_missing_setting() {
     let directory = tempfile::tempdir().unwrap();
-    let files = member(directory.path(), &Authority::new());
+    let files = port_files(directory.path(), &Authority::new());
     let [certificate, key, ca] = [&files.own.certificate, &files.own.key, &files.ca]
         .map(|path| path.to_str().unwrap().to_owned());
     for (flags, words) in [
@@ -24,30 +24,23 @@ fn an_incomplete_set_of_tls_files_is_rejected_with_the_missing_setting() {
             vec![("api-tls-cert-file", &ca), ("api-tls-key-file", &key)],
             "api_tls_cert_file (flag --api-tls-cert-file) does not match the private key",
         ),
-        (
-            vec![
-                ("peer-tls-cert-file", &certificate),
-                ("peer-tls-key-file", &key),
-            ],
-            "peer_tls_cert_file (flag --peer-tls-cert-file) requires peer-tls-ca-file; expected",
-        ),
-        (
-            vec![("peer-tls-ca-file", &ca)],
-            "peer_tls_ca_file (flag --peer-tls-ca-file) requires peer-tls-cert-file and \
-             peer-tls-key",
-        ),
     ] {
         let flags: Vec<_> = flags.iter().map(|(k, v)| (*k, v.as_str())).collect();
         let message = only_error(&flags, &[], "");
         assert!(message.starts_with(words), "{message}");
     }
-    let all = [
-        ("peer-tls-cert-file", certificate.as_str()),
-        ("peer-tls-key-file", &key),
-        ("peer-tls-ca-file", &ca),
-        ("peer-tls", "optional"),
-    ];
-    let tls = check(&with(&all), &[], "").unwrap().tls;
-    assert_eq!((tls.members, tls.client_port), (Some(files), None));
-    assert!(tls.members_may_be_plain);
+}
+
+#[test]
+fn the_secret_is_a_list_in_the_file_or_a_variable_and_is_never_shown() {
+    let (old, new) = ("o".repeat(32), "n".repeat(32));
+    let both = format!("{new},{old}");
+    let in_file = check(&with(&[]), &[], &format!("secret = [{new:?}, {old:?}]")).unwrap();
+    let in_variable = check(&with(&[]), &[("ROOMCAST_SECRET", &both)], "").unwrap();
+    assert_eq!(in_file.secret, both.parse().ok());
+    assert_eq!(in_variable.secret, in_file.secret);
+    let sources = Sources::collect(&[], &|_| Some(both.clone().into()));
+    let error = only_error(&[], &[("ROOMCAST_SECRET", &format!("{new},short"))], "");
+    let shown = format!("{in_file:?} {:?} {error}", sources.get("secret"));
+    assert!(!shown.contains(&new) && !shown.contains("short"), "{shown}");
 }

@@ -116,13 +116,7 @@ client-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM fil
 client-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
 api-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the certificate,
 api-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
-peer-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the \
-    certificate,
-peer-tls-key-file | Cargo.toml | `Cargo.toml` has no private key => a PEM
-peer-tls-ca-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the certificate
-peer-tls | off | `off` is not a valid value => required or optional
-peer-tls | optional | is set, but no peer certificates are configured => peer-tls-cert-file, \
-    peer-tls-key-file and
+secret | hunter2 | has only 7 characters in entry 1 => at least 32 random characters
 forwarded-header | via | `via` is not a valid value => x-forwarded-for, forwarded, none or auto
 trusted-proxies | balancer | has `balancer`, which is not an IP address or range => IP addresses \
     or CIDR
@@ -180,10 +174,7 @@ client-tls-cert-file @/certificate
 client-tls-key-file @/private
 api-tls-cert-file @/certificate
 api-tls-key-file @/private
-peer-tls-cert-file @/certificate
-peer-tls-key-file @/private
-peer-tls-ca-file @/authority
-peer-tls optional
+secret whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
 trusted-proxies 10.0.0.0/8
 forwarded-header none
 seeds a.example:1,b.example:1

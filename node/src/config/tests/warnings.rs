@@ -66,19 +66,18 @@ fn warned_keys(flags: Pairs<'_>) -> Vec<String> {
 
 #[test]
 fn an_unprotected_public_port_is_a_warning_that_stops_no_node() {
-    assert_eq!(warned_keys(&[]), ["peer_tls_ca_file", "api_token_file"]);
+    assert_eq!(warned_keys(&[]), ["api_token_file"]);
     assert_eq!(
         warned_keys(&[("mode", "development")]),
-        ["peer_tls_ca_file", "api_token_file", "mode"]
+        ["api_token_file", "mode"]
     );
 }
 
 #[test]
 fn a_firewalled_port_causes_no_warning() {
     for (ports, expected) in [
-        ("peer", ["api_token_file", "mode"].as_slice()),
-        ("api", &["peer_tls_ca_file", "mode"]),
-        ("client", &["peer_tls_ca_file", "api_token_file"]),
+        ("api", ["mode"].as_slice()),
+        ("client", &["api_token_file"]),
         ("client, api, peer", &[]),
     ] {
         let flags = [("mode", "development"), ("firewalled-ports", ports)];

@@ -1,5 +1,3 @@
-use roomcast_platform::tls::testing::{Authority, member};
-
 use super::*;
 use crate::config::Sources;
 
@@ -48,7 +46,7 @@ client 127.0.0.1:3000, TLS no: in /lobby /lab-*: any client; in all other namesp
 that this application admits; pages of the origins in cors-origins
 API 127.0.0.1:4000, TLS no: without api-token-file: no application requests; admin commands \
 need no token
-peer 127.0.0.1:5000, TLS no: anyone who can reach it
+peer 127.0.0.1:5000, TLS yes: no other node, because no secret is set
 "
     );
     let tokens = "0123456789abcdef\nbilling publish 0123456789abcdef0\n";
@@ -92,30 +90,4 @@ fn the_report_lists_the_clients_that_the_policy_file_admits() {
     ]));
     let words = "in /lobby: any client with a token;";
     assert!(without_policy.contains(words), "{without_policy}");
-}
-
-#[test]
-fn a_peer_port_that_requires_certificates_causes_no_warning() {
-    let directory = tempfile::tempdir().unwrap();
-    let files = member(directory.path(), &Authority::new());
-    let paths = [&files.own.certificate, &files.own.key, &files.ca];
-    let [certificate, key, ca] = paths.map(|path| path.to_str().unwrap());
-    let flags = [
-        ("peer-addr", "0.0.0.0:3"),
-        ("peer-tls-cert-file", certificate),
-        ("peer-tls-key-file", key),
-        ("peer-tls-ca-file", ca),
-    ];
-    let optional = [&flags[..], &[("peer-tls", "optional")]].concat();
-    for (flags, tls, warned) in [
-        (&flags[..], "yes: nodes with a certificate issued by", false),
-        (&optional, "optional: anyone who can reach it", true),
-    ] {
-        let config = config(flags);
-        let said = text(&config);
-        let line = format!("peer 0.0.0.0:3, TLS {tls}");
-        assert!(said.contains(&line), "{said}");
-        let warnings = config.warnings(&Permissions::default());
-        assert_eq!(warnings.len(), usize::from(warned), "{warnings:?}");
-    }
 }

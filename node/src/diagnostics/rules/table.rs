@@ -443,7 +443,7 @@ pub(crate) const RULES: &[Rule] = &[
         label: Some(("port", "peer")),
         what: "TLS handshakes on the peer port are failing, from another node or an unknown host: \
              {reason}",
-        help: "compare the peer certificates of the nodes",
+        help: "give all nodes the same secret; the server log names the caller and the cause",
         see: "guides/networking.md#peer-port",
         ..rule(
             "PeerTlsFailing",
