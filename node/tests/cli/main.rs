@@ -4,6 +4,7 @@
 
 mod check;
 mod command_line;
+mod data_dir;
 mod dev;
 mod serve;
 mod warnings;

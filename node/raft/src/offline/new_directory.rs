@@ -36,8 +36,6 @@ const TERM: u64 = 1;
 const NO_NODE: NodeId = 0;
 /// Directory entries that are not node data.
 const IGNORED: [&str; 3] = ["LOCK", "lost+found", UNFINISHED];
-/// The prefix of the subdirectories that hold replaced data.
-const SET_ASIDE_PREFIX: &str = "kept-";
 
 /// A data directory that stays locked until this value is dropped.
 #[allow(missing_debug_implementations, reason = "it holds open files")]
@@ -77,7 +75,7 @@ fn data(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        if !IGNORED.contains(&name.as_str()) && !name.starts_with(SET_ASIDE_PREFIX) {
+        if !IGNORED.contains(&name.as_str()) && !name.starts_with(identity::KEPT_PREFIX) {
             names.push(name);
         }
     }
@@ -284,7 +282,7 @@ fn put_aside(dir: &Path) -> io::Result<Option<PathBuf>> {
         return Ok(None);
     }
     names.sort_by_key(|name| name != identity::FILE_NAME);
-    let numbered = (1..).map(|number| dir.join(format!("{SET_ASIDE_PREFIX}{number}")));
+    let numbered = (1..).map(|number| dir.join(format!("{}{number}", identity::KEPT_PREFIX)));
     let free = numbered.into_iter().find(|path| !path.exists());
     let aside = free.expect("there is always a next number");
     identity::move_aside(dir, &aside, &names)?;

@@ -4,7 +4,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use roomcast_platform::files::{SmallFiles, read_json};
+use roomcast_platform::files::{SmallFiles, private, read_json};
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GROUPS_MAX;
@@ -17,6 +17,9 @@ pub(crate) const FILE_NAME: &str = "node.json";
 const LOCK_NAME: &str = "LOCK";
 /// The subdirectory in which a restore builds the new content; see [`crate::offline`].
 pub(crate) const UNFINISHED: &str = "unfinished";
+/// The subdirectories with the data from before a restore or a recovery, and before a removal.
+pub(crate) const KEPT_PREFIX: &str = "kept-";
+pub(crate) const REMOVED_PREFIX: &str = "removed-node-";
 
 /// How far the node has come in joining a cluster (see `node/raft/src/rules/bootstrap.rs`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,14 +228,23 @@ pub(crate) fn snapshot_dir(dir: &Path, group: u32) -> PathBuf {
     dir.join("groups").join(group.to_string()).join("snapshots")
 }
 
-/// Creates the directory if necessary and locks it. Dropping the file releases the lock.
+/// Whether a node has created this entry of its data directory.
+fn is_own(name: &str) -> bool {
+    let is_aside = [KEPT_PREFIX, REMOVED_PREFIX].map(|prefix| name.starts_with(prefix));
+    [LOCK_NAME, UNFINISHED, "log", "groups"].contains(&name)
+        || is_aside.contains(&true)
+        || name.contains(".json")
+}
+
+/// Creates the directory if necessary, locks it, and closes it to other users. Dropping the file
+/// releases the lock.
 pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     let failed = |source| StartError::DataDir {
         dir: dir.to_owned(),
         source,
     };
-    fs::create_dir_all(dir).map_err(failed)?;
-    let file = match File::create(dir.join(LOCK_NAME)) {
+    private::create_dir_all(dir).map_err(failed)?;
+    let file = match private::create(dir.join(LOCK_NAME)) {
         // `recover` can still read a snapshot of a volume, or a disk that has become read-only.
         Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
             File::open(dir.join(LOCK_NAME))
@@ -241,7 +253,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     };
     let file = file.map_err(failed)?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => private::close_dir(dir, is_own).map(|()| file).map_err(failed),
         Err(TryLockError::WouldBlock) => Err(StartError::Locked(dir.to_owned())),
         Err(TryLockError::Error(source)) => Err(failed(source)),
     }
@@ -250,7 +262,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
 /// Moves entries of `dir` into `to`, which is created if necessary. Each move is durable before the
 /// next, so a crash leaves only the last names unmoved. Blocks.
 pub(crate) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> io::Result<()> {
-    fs::create_dir_all(to)?;
+    private::create_dir_all(to)?;
     for name in names {
         match fs::rename(dir.join(name), to.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -266,7 +278,7 @@ pub(crate) fn move_aside(dir: &Path, to: &Path, names: &[impl AsRef<Path>]) -> i
 /// Creates a directory and syncs it and its ancestors up to `root`. A lost directory is therefore
 /// never mistaken for one that did not exist yet.
 pub(crate) fn create_durably(root: &Path, dir: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(dir)?;
+    private::create_dir_all(dir)?;
     for dir in dir.ancestors() {
         File::open(dir)?.sync_all()?;
         if dir == root {

@@ -6,7 +6,7 @@
 //! Format: `RCSNAP01`, u32 length of the metadata, metadata (`SnapshotMeta`, protobuf), u64 length
 //! of the state, state, XXH3-64 of all preceding bytes. Numbers are big endian.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,7 @@ use nix::errno::Errno;
 use parking_lot::Mutex;
 use prost::Message;
 use roomcast_platform::edge::{is_planted, lock_for_io};
+use roomcast_platform::files::private;
 use roomcast_platform::metrics;
 use roomcast_proto::peer as pb;
 use roomcast_wal::{Shortage, is_damage};
@@ -97,7 +98,7 @@ impl Drop for FileHandle {
 impl SnapshotStore {
     /// Opens the directory, removes temporary files, and finds the newest snapshot. Blocks.
     pub(crate) fn open(dir: PathBuf) -> io::Result<Self> {
-        fs::create_dir_all(&dir)?;
+        private::create_dir_all(&dir)?;
         for (index, path) in files(&dir)? {
             if index.is_none() {
                 fs::remove_file(path)?;
@@ -406,7 +407,7 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     fn begin(path: PathBuf, meta: SnapshotMeta) -> io::Result<Self> {
-        let file = OpenOptions::new()
+        let file = private::options()
             .read(true)
             .write(true)
             .create(true)

@@ -1,6 +1,6 @@
 //! Supervises one node as a child process: starts it, restarts it and stops it.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use roomcast_platform::files::private;
 use roomcast_platform::process::PARENT_VARIABLE;
 use roomcast_types::ids::NodeId;
 use tokio::process::{Child, Command};
@@ -122,7 +123,7 @@ impl Supervisor {
     /// Spawns the process. Its standard input is a pipe that closes when this process exits. It
     /// gets its own process group, so that Ctrl-C reaches it only through this process.
     fn start(&self) -> io::Result<Child> {
-        let log = OpenOptions::new()
+        let log = private::options()
             .create(true)
             .append(true)
             .open(&self.plan.log)?;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use nix::sys::uio::pwritev;
 use parking_lot::Mutex;
+use roomcast_platform::files::private;
 use roomcast_platform::os;
 
 use super::{Disk, DiskFile};
@@ -56,7 +57,7 @@ impl Disk for RealDisk {
     }
 
     fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
+        let mut options = private::options();
         options.read(true).write(true).create(true).truncate(true);
         let file = options.open(self.path(name))?;
         os::preallocate(&file, len)?;

@@ -152,7 +152,7 @@ impl SettingsMemory {
         if !self.has_file {
             return;
         }
-        let stored = std::fs::create_dir_all(files.dir())
+        let stored = roomcast_platform::files::private::create_dir_all(files.dir())
             .and_then(|()| files.replace(FILE_NAME, &self.content));
         if let Err(error) = stored {
             tracing::warn!(%error, "cannot write {FILE_NAME}");

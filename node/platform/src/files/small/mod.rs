@@ -28,6 +28,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::private;
 use crate::edge::lock_for_io;
 
 /// Writes and repairs the JSON files of one directory. All calls block. Clones share the state.
@@ -63,11 +64,11 @@ impl SmallFiles {
         value: impl FnOnce(&Metadata) -> T,
     ) -> io::Result<()> {
         let mut known = lock_for_io(&self.known);
-        let file = File::create(self.temporary(name))?;
+        let file = private::create(self.temporary(name))?;
         let content = with_checksum(&serde_json::to_vec_pretty(&value(&file.metadata()?))?);
         // The copy comes first, so that it is never older than the file.
         let copy = copy_name(name);
-        self.install(&copy, File::create(self.temporary(&copy))?, &content)?;
+        self.install(&copy, private::create(self.temporary(&copy))?, &content)?;
         self.install(name, file, &content)?;
         known.insert(name.to_owned(), content);
         File::open(&self.dir)?.sync_all()
@@ -89,7 +90,7 @@ impl SmallFiles {
         known.insert(name.to_owned(), content.clone());
         let mut repaired = Vec::new();
         for (name, found) in [(copy_name(name), copy), (name.to_owned(), file)] {
-            let replace = || self.install(&name, File::create(self.temporary(&name))?, &content);
+            let replace = || self.install(&name, private::create(self.temporary(&name))?, &content);
             match found {
                 Found::Intact(found) if found == content => continue,
                 Found::Unchecked(found) if found == content => {
