@@ -376,6 +376,15 @@ pub enum SnapshotError {
     Stopped,
 }
 
+/// Whether a silent voter may be removed although no remaining voter has all retained events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MissingEvents {
+    /// The removal is rejected, because the silent voter may have the only copy of some events.
+    Reject,
+    /// The events that no remaining member has are dropped, and their readers get a gap.
+    Accept,
+}
+
 /// Why the membership did not change.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeError {

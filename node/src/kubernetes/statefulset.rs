@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use roomcast_cluster::Cluster;
 use roomcast_platform::logging::with_causes;
+use roomcast_raft::MissingEvents;
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use tokio::time::{sleep, timeout};
@@ -98,7 +99,7 @@ async fn settle(cluster: &Cluster, reason: &mut String) {
 }
 
 async fn remove(cluster: &Cluster, node: NodeId) -> Result<(), String> {
-    let removed = cluster.membership.remove_node(node).await;
+    let removed = cluster.membership.remove_node(node, MissingEvents::Reject).await;
     removed.map_err(|error| error.to_string())?;
     tracing::info!(node, "removed a node whose pod was scaled away");
     Ok(())

@@ -96,7 +96,16 @@ pub(super) async fn start_new(run: &Run, host: IpAddr) -> Claim {
 /// Runs `remove-node` once. A member that does not know the ID may only lag, so the operator then
 /// checks that no member lists it.
 pub(super) async fn try_remove(run: &Run, id: u64) -> Result<(), String> {
-    let Err(error) = command(run, "/v1/remove-node", json!({ "id": id })).await else {
+    let remove = async |accepts: bool| {
+        let body = json!({ "id": id, "accept_missing_events": accepts });
+        command(run, "/v1/remove-node", body).await
+    };
+    let outcome = match remove(false).await {
+        // The operator removes only nodes that do not return.
+        Err(error) if error.contains("--accept-missing-events") => remove(true).await,
+        outcome => outcome,
+    };
+    let Err(error) = outcome else {
         return Ok(());
     };
     if error.contains("would have no majority") {

@@ -16,7 +16,7 @@ use roomcast_proto::peer::{
     change_members_request::Change,
 };
 use roomcast_raft::peers::{Class, PeerAddress, root_cause};
-use roomcast_raft::{ChangeError, Consensus};
+use roomcast_raft::{ChangeError, Consensus, MissingEvents};
 use roomcast_state::thin::LocalState;
 use roomcast_state::{Feature, GivenNode};
 use roomcast_types::ids::{Entropy, NodeId};
@@ -83,7 +83,7 @@ impl MembershipChanger {
     }
 
     /// Removes a node. Its id is never reused.
-    pub async fn remove_node(&self, node: NodeId) -> Result<(), CommandError> {
+    pub async fn remove_node(&self, node: NodeId, missing: MissingEvents) -> Result<(), CommandError> {
         let deadline = Instant::now() + VIEW_LAG;
         loop {
             let members = self.consensus().members().into_iter();
@@ -97,7 +97,11 @@ impl MembershipChanger {
             }
             sleep(PAUSE).await;
         }
-        self.change_members(Change::Remove(node)).await.map(drop)
+        let change = match missing {
+            MissingEvents::Reject => Change::Remove(node),
+            MissingEvents::Accept => Change::RemoveWithMissingEvents(node),
+        };
+        self.change_members(change).await.map(drop)
     }
 
     /// Sends a change to the leader of group 0, and retries while there is none.
@@ -165,20 +169,21 @@ impl MembershipChanger {
         Box::pin(async move {
             match change {
                 Change::Add(new) => self.add_node_as_leader(new).await,
-                Change::Remove(node) => self.remove_node_as_leader(*node).await.map(|()| *node),
+                Change::Remove(node) => self.remove_node_as_leader(*node, MissingEvents::Reject).await,
+                Change::RemoveWithMissingEvents(node) => self.remove_node_as_leader(*node, MissingEvents::Accept).await,
             }
         })
     }
 
-    async fn remove_node_as_leader(&self, node: NodeId) -> Result<(), CommandError> {
+    async fn remove_node_as_leader(&self, node: NodeId, missing: MissingEvents) -> Result<NodeId, CommandError> {
         // Record the highest id first, or it could be assigned again after the removal.
         let members = self.consensus().members().into_iter();
         let highest = members.map(|member| member.id).max().unwrap_or_default();
         if self.local.groups[0].with_state(LocalState::given_node).node < highest {
             self.assign_id(highest).await?;
         }
-        let removed = self.consensus().remove_node(node).await;
-        removed.map_err(|error| self.classify(error))
+        let removed = self.consensus().remove_node(node, missing).await;
+        removed.map(|()| node).map_err(|error| self.classify(error))
     }
 
     /// The released [`ChangeError`] also calls a change refused that is merely not committed yet.

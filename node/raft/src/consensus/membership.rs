@@ -10,7 +10,7 @@ use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::{Consensus, MemberState, Role};
-use crate::api::ChangeError;
+use crate::api::{ChangeError, MissingEvents};
 use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::members::{memberships, set_voters};
@@ -63,7 +63,7 @@ impl Consensus {
             let _guard = first.change_lock.lock().await;
             let mut voters = state.led_group_zero()?.membership().voters;
             if voters.insert(node.id) {
-                set_voters(&state.local, first, voters).await?;
+                set_voters(&state.local, first, voters, MissingEvents::Reject).await?;
             }
         }
         state.wait_until(|all| has_vote(node.id, all)).await
@@ -136,10 +136,11 @@ impl Consensus {
     /// The node first loses its vote in every group, and keeps running until then.
     ///
     /// # Errors
-    /// [`ChangeError::Refused`] if the remaining voters would have no working majority.
+    /// [`ChangeError::Refused`] if the remaining voters would have no working majority, or would
+    /// lack retained events.
     /// [`ChangeError::NotLeader`] if the call must be repeated at the leader. That includes the
     /// removal of this node itself, which first transfers its leadership.
-    pub async fn remove_node(&self, node: NodeId) -> Result<(), ChangeError> {
+    pub async fn remove_node(&self, node: NodeId, missing: MissingEvents) -> Result<(), ChangeError> {
         let state = self.member_state().ok_or_else(not_leader)?;
         let first = state.led_group_zero()?;
         if node == self.node_id() && first.membership().voters.len() > 1 {
@@ -153,7 +154,7 @@ impl Consensus {
             let _guard = first.change_lock.lock().await;
             let mut voters = state.led_group_zero()?.membership().voters;
             if voters.remove(&node) {
-                set_voters(&state.local, first, voters).await?;
+                set_voters(&state.local, first, voters, missing).await?;
             }
             // `reconcile` does the rest, also if the caller stops waiting.
             state.local.leaving.lock().insert(node);

@@ -23,6 +23,8 @@
 //! - **Before a change of voters**, a majority of the new voters must report a healthy disk, and
 //!   must then store a new entry. Heartbeats do not count, because a node with a full disk still
 //!   responds to them.
+//! - **A silent voter leaves only if a remaining voter has all retained events**, or if the
+//!   operator accepts their loss. Group 0 decides that for all groups.
 //! - **Only one change runs at a time.** If the leader changes, the next leader finishes it.
 //! - **The leader records a member's new address** after the member has advertised it as its first
 //!   choice and has responded there. If a node is added at the old address first, the same entry
@@ -48,7 +50,7 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits::VOTER_SILENT_AFTER;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::api::ChangeError;
+use crate::api::{ChangeError, MissingEvents};
 use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::local::LocalNode;
@@ -80,9 +82,10 @@ pub(crate) async fn set_voters(
     local: &LocalNode,
     group: &RaftGroup,
     voters: BTreeSet<NodeId>,
+    missing: MissingEvents,
 ) -> Result<(), ChangeError> {
     if !is_planted("removal-without-quorum-check") || voters.is_empty() {
-        check_change(local, group, &voters).await?;
+        check_change(local, group, &voters, missing).await?;
     }
     group.set_voters_unchecked(voters).await
 }
@@ -93,21 +96,16 @@ async fn check_change(
     local: &LocalNode,
     group: &RaftGroup,
     voters: &BTreeSet<NodeId>,
+    missing: MissingEvents,
 ) -> Result<(), ChangeError> {
     // One entry for all rounds, because a distant voter never stores a new entry first.
     let index = check_quorum(local, group, voters).await?;
     // After the check, which a silent voter prolongs, so that there is time for a second round.
     let deadline = Instant::now() + BACKFILL_DEADLINE;
-    while is_needed_for_events(local, group, voters, index).await {
+    while let Some(reason) = needed_for_events(local, group, voters, index, missing).await {
         if Instant::now() >= deadline {
-            return Err(ChangeError::Refused {
-                group: group.id,
-                reason: format!(
-                    "too few of the remaining voters {:?} have all retained events; try again \
-                     after their `roomcast_history_holes` is 0",
-                    Vec::from_iter(voters)
-                ),
-            });
+            let group = group.id;
+            return Err(ChangeError::Refused { group, reason });
         }
         sleep(BACKFILL_POLL).await;
         check_quorum(local, group, voters).await?;
@@ -149,27 +147,26 @@ async fn check_quorum(
     }
 }
 
-/// Whether a voter that loses its vote may have the only copy of some retained events. It keeps
-/// its vote until every majority of the new voters has a node with all events. A voter that is down
-/// cannot supply them, and may leave. `index` is an entry that was written for this change.
-async fn is_needed_for_events(
+/// The reason why a voter must keep its vote for the sake of retained events, if there is one.
+///
+/// A running voter stays until every majority of the new voters has a node with all events. A
+/// silent voter cannot supply events, so one such node suffices. Without any, the silent voter may
+/// have the only copy. `index` is an entry that was written for this change.
+async fn needed_for_events(
     local: &LocalNode,
     group: &RaftGroup,
     voters: &BTreeSet<NodeId>,
     index: u64,
-) -> bool {
+    missing: MissingEvents,
+) -> Option<String> {
     let leaving = &group.membership().voters - voters;
     if leaving.is_empty() {
-        return false;
+        return None;
     }
     // Before the query, because a voter may install a snapshot in order to store the entry.
     let stored = &group.stored_by(index) & voters;
     let responses = identify_members(local, &local.other_members(), QUERY_TIMEOUT).await;
-    let responses = responses.iter().map(|it| {
-        // Version 0.1 reports no cluster, and reports missing events only in `is_complete`.
-        let is_old_and_incomplete = it.cluster.is_none() && !it.is_complete;
-        (it.node_id, it.lacks_events || is_old_and_incomplete)
-    });
+    let responses = responses.iter().map(|it| (it.node_id, it.lacks_events));
     let own = (local.peers.node_id(), local.lacks_events());
     let lacks_events: BTreeMap<NodeId, bool> = responses.chain([own]).collect();
     let has_all = |id: &&NodeId| lacks_events.get(id) == Some(&false);
@@ -177,7 +174,24 @@ async fn is_needed_for_events(
     let is_running = |id: &NodeId| {
         lacks_events.contains_key(id) || local.peers.contacts.was_heard(*id, VOTER_SILENT_AFTER)
     };
-    stored.iter().filter(has_all).count() * 2 < voters.len() && leaving.iter().any(is_running)
+    let (complete, remaining) = (stored.iter().filter(has_all).count(), Vec::from_iter(voters));
+    if leaving.iter().any(is_running) {
+        return (complete * 2 < voters.len()).then(|| {
+            format!(
+                "too few of the remaining voters {remaining:?} have all retained events; try again \
+                 after their `roomcast_history_holes` is 0"
+            )
+        });
+    }
+    (complete == 0 && missing == MissingEvents::Reject).then(|| {
+        format!(
+            "nodes {:?} do not respond and may have the only copy of acknowledged events, because \
+             none of the remaining voters {remaining:?} has all retained events; start them, and \
+             try again after `roomcast_history_holes` is 0. If their disks are lost, run \
+             `roomcast remove-node` with --accept-missing-events",
+            Vec::from_iter(&leaving)
+        )
+    })
 }
 
 fn unsafe_change(
@@ -348,7 +362,7 @@ pub(super) mod test {
         let state = at.member_state().expect("the node is a member");
         let mut voters = state.group(0).membership().voters;
         voters.remove(&node);
-        check_change(&state.local, state.group(0), &voters).await
+        check_change(&state.local, state.group(0), &voters, MissingEvents::Reject).await
     }
 
     pub(crate) fn can_become_voter(at: &Consensus) -> bool {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{memberships, readiness, removal, set_voters};
-use crate::api::ChangeError;
+use crate::api::{ChangeError, MissingEvents};
 use crate::group::RaftGroup;
 use crate::identify::survey::identify_members;
 use crate::local::{LocalNode, log_end};
@@ -169,7 +169,7 @@ async fn lead(
     };
     let (voters, removed) = (&change.voters, &change.removed);
     tracing::info!(?voters, ?removed, "changing the voters");
-    set_voters(local, group, change.voters).await?;
+    set_voters(local, group, change.voters, MissingEvents::Reject).await?;
     roomcast_platform::metrics::members_changed("votes").increment(1);
     match change.removed.is_empty() {
         true => Ok(()),
@@ -250,7 +250,8 @@ async fn follow(
         group.set_addresses(changed).await?;
     }
     if wanted.voters != membership.voters {
-        set_voters(local, group, wanted.voters).await?;
+        // Group 0 has made the decision.
+        set_voters(local, group, wanted.voters, MissingEvents::Accept).await?;
     }
     let gone = membership
         .nodes

@@ -6,6 +6,7 @@ use roomcast_types::limits::VOTER_SILENT_AFTER;
 
 use super::{Cluster, GROUPS, LIMIT, NodeSpec, start, until};
 use crate::ChangeError;
+use crate::MissingEvents::{Accept, Reject};
 use crate::members::test::{can_become_voter, check_removal, demote_leader, votes};
 use crate::peers::PeerAddress;
 use crate::types::Content;
@@ -101,7 +102,7 @@ async fn every_group_adopts_the_membership_of_group_0() {
             if cluster
                 .node(leader)
                 .consensus
-                .remove_node(gone)
+                .remove_node(gone, Reject)
                 .await
                 .is_ok()
             {
@@ -131,7 +132,7 @@ async fn no_group_still_needs_the_vote_of_a_removed_node() {
     let goes = 1 - stays;
     let (own, gone) = (cluster.specs[stays].id, cluster.specs[goes].id);
     cluster.transfer_leader(1, goes).await;
-    let removal = cluster.node(stays).consensus.remove_node(gone);
+    let removal = cluster.node(stays).consensus.remove_node(gone, Reject);
     tokio::time::timeout(LIMIT, removal).await.unwrap().unwrap();
     cluster.kill(goes).await;
     assert_eq!(votes(&cluster.node(stays).consensus), [[own], [own]]);
@@ -186,7 +187,7 @@ async fn a_removal_that_leaves_no_working_majority_is_rejected() {
     cluster.kill(down).await;
 
     let consensus = &cluster.node(leader).consensus;
-    let outcome = consensus.remove_node(cluster.specs[up].id).await;
+    let outcome = consensus.remove_node(cluster.specs[up].id, Accept).await;
     let Err(ChangeError::Refused { reason, .. }) = outcome else {
         panic!("{outcome:?}");
     };
@@ -198,7 +199,7 @@ async fn a_removal_that_leaves_no_working_majority_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_voter_stays_while_the_others_lack_retained_events() {
+async fn a_voter_stays_while_the_others_lack_retained_events() {
     let mut cluster = Cluster::with_long_timeouts(3).await;
     let leader = cluster.lasting_leader(0).await;
     let (other, leaving) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -210,7 +211,7 @@ async fn a_running_voter_stays_while_the_others_lack_retained_events() {
     check_removal(&consensus, id).await.unwrap();
 
     *cluster.node(leader).states[0].lacks_entries.lock() = true;
-    let outcome = consensus.remove_node(id).await;
+    let outcome = consensus.remove_node(id, Accept).await;
     let Err(ChangeError::Refused { reason, .. }) = outcome else {
         panic!("{outcome:?}");
     };
@@ -223,13 +224,22 @@ async fn a_running_voter_stays_while_the_others_lack_retained_events() {
     cluster.applied(0, 1).await;
     cluster.kill(leaving).await;
     let removal = async {
-        while consensus.remove_node(id).await.is_err() {
+        let is_silent = |error: ChangeError| error.to_string().contains("--accept-missing-events");
+        while !is_silent(consensus.remove_node(id, Reject).await.unwrap_err()) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     tokio::time::timeout(LIMIT, removal).await.unwrap();
     let waited = was_running.elapsed();
     assert!(waited > VOTER_SILENT_AFTER / 2, "down after {waited:?}");
+    assert_eq!(votes(&consensus), [[1, 2, 3], [1, 2, 3]]);
+
+    // One complete voter suffices. Without one, the operator must accept the loss.
+    *cluster.node(other).states[1].lacks_entries.lock() = false;
+    check_removal(&consensus, id).await.unwrap();
+    *cluster.node(other).states[1].lacks_entries.lock() = true;
+    consensus.remove_node(id, Accept).await.unwrap();
+    assert!(votes(&consensus).iter().all(|it| !it.contains(&id)));
     cluster.kill_all().await;
 }
 

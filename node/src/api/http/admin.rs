@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use futures_util::stream::BoxStream;
 use roomcast_cluster::Cluster;
+use roomcast_raft::MissingEvents;
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -86,6 +87,9 @@ pub(super) struct AddNode {
 #[serde(deny_unknown_fields)]
 pub(super) struct RemoveNode {
     id: NodeId,
+    /// Removes a voter that does not respond even if it may have the only copy of events.
+    #[serde(default)]
+    accept_missing_events: bool,
 }
 
 #[derive(Serialize)]
@@ -144,8 +148,12 @@ async fn add_node(State(admin): State<Admin>, body: Body<AddNode>) -> JsonResult
 }
 
 async fn remove_node(State(admin): State<Admin>, body: Body<RemoveNode>) -> JsonResult<Done> {
-    let Json(RemoveNode { id }) = body?;
-    admin.remove_node(id).await?;
+    let Json(request) = body?;
+    let missing = match request.accept_missing_events {
+        true => MissingEvents::Accept,
+        false => MissingEvents::Reject,
+    };
+    admin.remove_node(request.id, missing).await?;
     Ok(Json(Done::from(())))
 }
 
@@ -169,7 +177,7 @@ pub(crate) trait Commands: Send + Sync + 'static {
     async fn drain(&self) -> Result<(), HttpError>;
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), HttpError>;
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, HttpError>;
-    async fn remove_node(&self, id: NodeId) -> Result<(), HttpError>;
+    async fn remove_node(&self, id: NodeId, missing: MissingEvents) -> Result<(), HttpError>;
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, HttpError>;
     async fn backup(&self) -> Result<BackupStream, HttpError>;
 }
@@ -225,8 +233,8 @@ impl Commands for NodeHandle {
         Ok(self.started()?.membership.add_node(id, address).await?)
     }
 
-    async fn remove_node(&self, id: NodeId) -> Result<(), HttpError> {
-        Ok(self.started()?.membership.remove_node(id).await?)
+    async fn remove_node(&self, id: NodeId, missing: MissingEvents) -> Result<(), HttpError> {
+        Ok(self.started()?.membership.remove_node(id, missing).await?)
     }
 
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, HttpError> {

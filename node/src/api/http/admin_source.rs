@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use roomcast_raft::MissingEvents;
 use roomcast_types::ids::{GroupId, NodeId};
 
 use super::admin::{BackupStream, Commands, SnapshotReport};
@@ -59,7 +60,7 @@ impl Commands for Arc<dyn AdminSource> {
         Ok(self.as_ref().add_node(id, address).await?)
     }
 
-    async fn remove_node(&self, id: NodeId) -> Result<(), HttpError> {
+    async fn remove_node(&self, id: NodeId, _: MissingEvents) -> Result<(), HttpError> {
         Ok(self.as_ref().remove_node(id).await?)
     }
 
