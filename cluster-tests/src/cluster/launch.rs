@@ -117,7 +117,10 @@ impl Cluster {
             args.splice(..0, shell.into_iter().chain(program));
             binary = PathBuf::from("/bin/sh");
         }
-        let secret = spec.secrets.get(&index).map_or(CLUSTER_SECRET, String::as_str);
+        let secret = spec
+            .secrets
+            .get(&index)
+            .map_or(CLUSTER_SECRET, String::as_str);
         let mut env = vec![("ROOMCAST_SECRET".to_owned(), secret.to_owned())];
         env.extend(spec.env.iter().cloned());
         let launch = Launch {

@@ -114,6 +114,10 @@ async fn config_check(seed: SocketAddr, limit: &str) -> (Option<i32>, String) {
     check.args(["config", "check", "--seeds", &seed.to_string()]);
     check.args(["--memory-limit", limit]);
     check.args(["--mode", "development", "--data-dir", "/nonexistent"]);
+    check.env(
+        "ROOMCAST_SECRET",
+        roomcast_cluster_tests::cluster::CLUSTER_SECRET,
+    );
     let output = check.env("ROOMCAST_CHECK_CLUSTER", "true").output().await;
     let output = output.unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

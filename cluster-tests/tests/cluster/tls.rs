@@ -234,7 +234,10 @@ async fn a_member_or_gateway_with_a_wrong_secret_is_rejected_with_the_reason_and
     }
     fixture.publish_everywhere(&PublishSpec::new("lobby"));
     // The gateway accepts the members, but they do not accept it.
-    let wrong = [(3, format!("{NEW_SECRET},{CLUSTER_SECRET}")), (2, NEW_SECRET.to_owned())];
+    let wrong = [
+        (3, format!("{NEW_SECRET},{CLUSTER_SECRET}")),
+        (2, NEW_SECRET.to_owned()),
+    ];
     for (node, secret) in wrong {
         restart_with(&mut fixture.cluster, &spec, node, &secret).await;
         wait_logged(&fixture.cluster, node, 2, &["another secret"]).await;

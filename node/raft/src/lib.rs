@@ -79,7 +79,8 @@ mod tests;
 pub use absence::Absence;
 pub use api::{
     ChangeError, Committed, Config, EffectsApplied, FatalHook, Following, FrozenState, GroupStatus,
-    MissingEvents, ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine, exit_process,
+    MissingEvents, ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine,
+    exit_process,
 };
 pub use consensus::Consensus;
 pub use gateways::{StatusReports, gateway_id};

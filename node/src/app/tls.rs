@@ -30,9 +30,10 @@ impl PortTls {
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
         let is_alone = config.role != Role::Gateway && config.identity.is_alone();
         if tls.secret.is_none() && !is_alone {
-            let problem =
-                format!("secret is missing, and the cluster has other nodes; expected: \
-                 {SECRET_FORM}");
+            let problem = format!(
+                "secret is missing, and the cluster has other nodes; expected: \
+                 {SECRET_FORM}"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
         }
         Ok(Self {

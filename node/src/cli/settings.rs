@@ -8,10 +8,11 @@ use crate::config::{Sources, variable_warnings};
 /// The flag of `roomcast dev` that stands for `--restart off`.
 pub(super) const NO_RESTART: &str = "no-restart";
 
-pub(super) const SOURCES_HELP: &str = "Every setting can be given as a flag, as a ROOMCAST_ \
+pub(super) const SOURCES_HELP: &str = "A setting can be given as a flag, as a ROOMCAST_ \
     environment variable or as a key in the configuration file. Flags override variables, and \
-    variables override the file. An empty variable counts as unset. ROOMCAST_LOG sets the log \
-    filter, for example info,roomcast::raft=debug.";
+    variables override the file. An empty variable counts as unset. The secret with which the \
+    nodes of a cluster authenticate each other has no flag: set ROOMCAST_SECRET, or secret in the \
+    file. ROOMCAST_LOG sets the log filter, for example info,roomcast::raft=debug.";
 
 /// The name and text of each setting that was given on the command line.
 #[derive(Debug, Clone)]

@@ -17,7 +17,11 @@ fn the_command_line_is_consistent_and_names_every_key() {
         .to_string();
     for key in KEYS.iter().filter(|key| key.section != Section::Dev) {
         let flag = format!("--{} <{}>", key.flag, key.value);
-        assert_eq!(serve.contains(&flag), key.flag != "secret", "{flag} in\n{serve}");
+        assert_eq!(
+            serve.contains(&flag),
+            key.flag != "secret",
+            "{flag} in\n{serve}"
+        );
         assert!(serve.contains(&key.variable()) && serve.contains(&key.path()));
     }
     let dev = command

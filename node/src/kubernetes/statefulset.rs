@@ -99,7 +99,10 @@ async fn settle(cluster: &Cluster, reason: &mut String) {
 }
 
 async fn remove(cluster: &Cluster, node: NodeId) -> Result<(), String> {
-    let removed = cluster.membership.remove_node(node, MissingEvents::Reject).await;
+    let removed = cluster
+        .membership
+        .remove_node(node, MissingEvents::Reject)
+        .await;
     removed.map_err(|error| error.to_string())?;
     tracing::info!(node, "removed a node whose pod was scaled away");
     Ok(())

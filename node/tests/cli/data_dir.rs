@@ -54,6 +54,8 @@ fn new_restored_recovered_and_opened_data_is_closed_to_other_users() {
     run(&format!("restore --from {from} --data-dir {to} {IDENTITY}"));
     assert_private(&restored);
     let from = data.display();
-    run(&format!("recover --data-dir {from} --accept-missing-events"));
+    run(&format!(
+        "recover --data-dir {from} --accept-missing-events"
+    ));
     assert_private(&data);
 }

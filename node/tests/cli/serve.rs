@@ -121,22 +121,29 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
     });
 }
 
-/// `config check` opens no port.
 #[test]
-fn config_check_shows_an_unprotected_peer_port_and_succeeds_with_strict() {
-    let line = "config check --strict on --node-id 1 --data-dir unused \
-                --initial-cluster 1=127.0.0.1:5000 --peer-addr 0.0.0.0:5000";
-    let printed = |variables: &[(&str, &str)]| {
-        let output = roomcast(&Vec::from_iter(line.split_whitespace()), variables);
+fn a_node_that_names_other_nodes_needs_a_secret_and_changes_nothing_without_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let secret = "s".repeat(32);
+    for identity in [
+        "--node-id 1 --initial-cluster 1=127.0.0.1:5000,2=127.0.0.1:5002 --data-dir DATA",
+        "--seeds 127.0.0.1:5002 --data-dir DATA",
+        "--seeds 127.0.0.1:5000 --role gateway",
+    ] {
+        let run = |command: &str, variables: &[(&str, &str)]| {
+            let line = format!("{command} {identity}").replace("DATA", data.to_str().unwrap());
+            roomcast(&Vec::from_iter(line.split_whitespace()), variables)
+        };
+        for command in ["config check", "serve"] {
+            let output = run(command, &[]);
+            let text = stderr(&output);
+            assert!(!output.status.success() && !data.exists(), "{text}");
+            assert!(text.contains("openssl rand -hex 32"), "{text}");
+        }
+        let output = run("config check", &[("ROOMCAST_SECRET", &secret)]);
         assert!(output.status.success(), "{}", stderr(&output));
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    };
-    let warning = "WARNING  peer_tls_ca_file is not set, so anyone who can reach the peer port \
-                   0.0.0.0:5000 can act as a node";
-    let text = printed(&[]);
-    assert!(text.starts_with(warning), "{text}");
-    assert_eq!(
-        printed(&[("ROOMCAST_FIREWALLED_PORTS", "peer")]),
-        "the configuration is valid\n"
-    );
+        let output = run(&format!("config check --secret {secret}"), &[]);
+        assert!(!output.status.success() && !stderr(&output).contains(&secret));
+    }
 }

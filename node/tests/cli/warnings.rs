@@ -3,7 +3,7 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
-use roomcast_platform::tls::testing::{Authority, member};
+use roomcast_platform::tls::testing::{Authority, port_files};
 use roomcast_testkit::wait::until_blocking;
 
 use super::command_line::{roomcast, stderr};
@@ -33,16 +33,17 @@ fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node(
         fs::write(dir.path().join(name), text).unwrap();
         dir.path().join(name)
     };
-    let peer = member(dir.path(), &Authority::new());
-    fs::set_permissions(&peer.own.key, Permissions::from_mode(0o644)).unwrap();
-    let ca = fs::read_to_string(&peer.ca).unwrap();
-    fs::write(&peer.ca, ca.replace("CERTIFICATE", "PKCS7") + &ca).unwrap();
+    let tls = port_files(dir.path(), &Authority::new());
+    fs::set_permissions(&tls.own.key, Permissions::from_mode(0o644)).unwrap();
+    let ca = fs::read_to_string(&tls.ca).unwrap();
+    fs::write(&tls.ca, ca.replace("CERTIFICATE", "PKCS7") + &ca).unwrap();
     let mut flags = format!("{SINGLE_NODE} --strict on --jwt-audience app");
     for (flag, path) in [
         ("jwt-secret-file", write("secret", &format!("KEY={SECRET}"))),
         ("jwt-key-file", write("keys", KEY_SET)),
-        ("api-tls-cert-file", tls.own.certificate),
-        ("api-tls-key-file", tls.own.key.clone()),
+        ("api-token-file", write("tokens", &format!("'{SECRET}'"))),
+        ("client-tls-cert-file", tls.own.certificate),
+        ("client-tls-key-file", tls.own.key.clone()),
         ("outgoing-ca-file", tls.ca),
     ] {
         flags += &format!(" --{flag} {}", path.display());
@@ -61,7 +62,8 @@ fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node(
              ROOMCAST_RETENTION?",
             "jwt_secret_file line 1 has a variable name",
             "jwt_key_file key 2 is skipped",
-            "api_tls_key_file is readable by all users",
+            "api_token_file line 1 has a pair of quotes",
+            "client_tls_key_file is readable by all users",
             "outgoing_ca_file has the block PKCS7 in line 1",
         ] {
             assert_eq!(text.matches(warning).count(), 1, "{warning}:\n{text}");
@@ -69,11 +71,14 @@ fn mistakes_in_variables_and_files_are_shown_everywhere_and_stop_no_strict_node(
         assert!(!text.contains(SECRET), "{text}");
     }
 
-    fs::set_permissions(&peer.own.key, Permissions::from_mode(0o600)).unwrap();
+    fs::set_permissions(&tls.own.key, Permissions::from_mode(0o600)).unwrap();
     write("tokens", SECRET);
     write("secret", &format!("'{SECRET}'"));
     until_blocking("the warnings follow the changed files", || {
-        !printed(&line, &[]).contains("api_tls_key_file")
+        let text = status(&node);
+        text.contains("jwt_secret_file line 1 has a pair of quotes")
+            && !text.contains("client_tls_key_file")
+            && !text.contains("api_token_file")
     });
 }
 

@@ -83,7 +83,11 @@ impl MembershipChanger {
     }
 
     /// Removes a node. Its id is never reused.
-    pub async fn remove_node(&self, node: NodeId, missing: MissingEvents) -> Result<(), CommandError> {
+    pub async fn remove_node(
+        &self,
+        node: NodeId,
+        missing: MissingEvents,
+    ) -> Result<(), CommandError> {
         let deadline = Instant::now() + VIEW_LAG;
         loop {
             let members = self.consensus().members().into_iter();
@@ -169,13 +173,23 @@ impl MembershipChanger {
         Box::pin(async move {
             match change {
                 Change::Add(new) => self.add_node_as_leader(new).await,
-                Change::Remove(node) => self.remove_node_as_leader(*node, MissingEvents::Reject).await,
-                Change::RemoveWithMissingEvents(node) => self.remove_node_as_leader(*node, MissingEvents::Accept).await,
+                Change::Remove(node) => {
+                    self.remove_node_as_leader(*node, MissingEvents::Reject)
+                        .await
+                }
+                Change::RemoveWithMissingEvents(node) => {
+                    self.remove_node_as_leader(*node, MissingEvents::Accept)
+                        .await
+                }
             }
         })
     }
 
-    async fn remove_node_as_leader(&self, node: NodeId, missing: MissingEvents) -> Result<NodeId, CommandError> {
+    async fn remove_node_as_leader(
+        &self,
+        node: NodeId,
+        missing: MissingEvents,
+    ) -> Result<NodeId, CommandError> {
         // Record the highest id first, or it could be assigned again after the removal.
         let members = self.consensus().members().into_iter();
         let highest = members.map(|member| member.id).max().unwrap_or_default();

@@ -2,6 +2,7 @@
 //!
 //! - `credentials`: the line format of secret and token files.
 //! - `pem`: decodes key and certificate files.
+//! - `private`: files and directories that only their owner can use.
 //! - `read`: reads operator-provided files, with a size limit.
 //! - `small`: stores and repairs the node's own JSON files.
 //! - `text`: decodes files in the encodings that editors save.
@@ -10,6 +11,7 @@
 
 mod credentials;
 pub mod pem;
+pub mod private;
 mod read;
 mod small;
 pub mod text;

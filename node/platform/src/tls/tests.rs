@@ -180,7 +180,11 @@ fn the_key_of_a_secret_never_changes() {
 #[test]
 fn a_short_or_unexpanded_secret_is_rejected_without_being_quoted() {
     let good = random_secret();
-    assert!(format!(" {good} ,{good}\n").parse::<ClusterSecret>().is_ok());
+    assert!(
+        format!(" {good} ,{good}\n")
+            .parse::<ClusterSecret>()
+            .is_ok()
+    );
     for (text, problem) in [
         (String::new(), "only 0 characters in entry 1"),
         (format!("{good},"), "only 0 characters in entry 2"),

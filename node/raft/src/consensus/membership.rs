@@ -78,7 +78,8 @@ impl Consensus {
         let state = self.member_state().ok_or_else(not_leader)?;
         if !state.local.peers.tls.has_secret() {
             let reason = format!(
-"this node has no secret, so it accepts no other node; expected: {SECRET_FORM}");
+                "this node has no secret, so it accepts no other node; expected: {SECRET_FORM}"
+            );
             return Err(ChangeError::Refused { group: 0, reason });
         }
         let guard = state.group(0).change_lock.lock().await;
@@ -140,7 +141,11 @@ impl Consensus {
     /// lack retained events.
     /// [`ChangeError::NotLeader`] if the call must be repeated at the leader. That includes the
     /// removal of this node itself, which first transfers its leadership.
-    pub async fn remove_node(&self, node: NodeId, missing: MissingEvents) -> Result<(), ChangeError> {
+    pub async fn remove_node(
+        &self,
+        node: NodeId,
+        missing: MissingEvents,
+    ) -> Result<(), ChangeError> {
         let state = self.member_state().ok_or_else(not_leader)?;
         let first = state.led_group_zero()?;
         if node == self.node_id() && first.membership().voters.len() > 1 {

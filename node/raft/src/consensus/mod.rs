@@ -207,7 +207,13 @@ impl Consensus {
         let files = SmallFiles::new(&config.data_dir);
         let repaired = small_files::repair_at_start(&files).await;
         let rate = config.transfer_bytes_per_second;
-        let peers = Peers::new(config.node_id, &config.initial_cluster, rate, memory, outside.tls);
+        let peers = Peers::new(
+            config.node_id,
+            &config.initial_cluster,
+            rate,
+            memory,
+            outside.tls,
+        );
         let peers = peers.with_heartbeat(config.timings.heartbeat);
         let peers = Arc::new(peers.with_waits(outside.waits));
         peers.contacts.load(&config.data_dir);

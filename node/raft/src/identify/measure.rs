@@ -33,10 +33,7 @@ pub async fn measure_state(
     newest.ok_or_else(|| outcomes.into_iter().filter_map(Result::err).collect())
 }
 
-async fn measure_one(
-    address: &str,
-    tls: &MemberTls,
-) -> Result<pb::MeasureStateResponse, String> {
+async fn measure_one(address: &str, tls: &MemberTls) -> Result<pb::MeasureStateResponse, String> {
     let failed = |reason: &str| format!("{address}: {reason}");
     let channel = connect_lazily(address, tls).ok_or_else(|| failed("the address is not valid"))?;
     let mut client = peer_client(channel);

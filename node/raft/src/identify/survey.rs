@@ -17,7 +17,6 @@ use crate::local::LocalNode;
 use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
 use crate::rules::PeerResponses;
 
-
 /// Asks every address that this node can know: its members, its configuration, every address of
 /// each seed's name, and recent callers. After that it asks the members that the responses name.
 pub(crate) async fn survey(local: &LocalNode, limit: Duration) -> PeerResponses {

@@ -174,7 +174,10 @@ async fn needed_for_events(
     let is_running = |id: &NodeId| {
         lacks_events.contains_key(id) || local.peers.contacts.was_heard(*id, VOTER_SILENT_AFTER)
     };
-    let (complete, remaining) = (stored.iter().filter(has_all).count(), Vec::from_iter(voters));
+    let (complete, remaining) = (
+        stored.iter().filter(has_all).count(),
+        Vec::from_iter(voters),
+    );
     if leaving.iter().any(is_running) {
         return (complete * 2 < voters.len()).then(|| {
             format!(

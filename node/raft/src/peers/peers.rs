@@ -413,8 +413,7 @@ fn connector(
         async move {
             loop {
                 let (address, tls) = (address.clone(), tls.clone());
-                let attempt =
-                    async move { (connect(&address, &tls).await, Instant::now()) };
+                let attempt = async move { (connect(&address, &tls).await, Instant::now()) };
                 match AbortOnDropHandle::new(edge::spawn(attempt)).await? {
                     (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
                     // No ping has checked this connection since.
@@ -484,7 +483,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
         let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-        tokio::spawn(async move { MemberTls::default().accept(listener.accept().await?.0).await });
+        tokio::spawn(async move {
+            MemberTls::default()
+                .accept(listener.accept().await?.0)
+                .await
+        });
         let called = peer_client(channel).vote(pb::VoteRequest::default()).await;
         let cause = crate::peers::root_cause(&called.unwrap_err());
         assert!(cause.contains("requires a cluster secret"), "{cause}");

@@ -130,7 +130,10 @@ fn numbered(addresses: &[String]) -> impl Iterator<Item = PeerAddress> {
 /// Moves a removed node's data into a subdirectory, so that a new node can use the directory.
 /// Nothing is deleted. The identity is moved last, so the next start resumes after a crash.
 pub(crate) async fn set_aside(dir: &Path, node: NodeId) -> Result<PathBuf, StartError> {
-    let (from, to) = (dir.to_owned(), dir.join(format!("{}{node}", identity::REMOVED_PREFIX)));
+    let (from, to) = (
+        dir.to_owned(),
+        dir.join(format!("{}{node}", identity::REMOVED_PREFIX)),
+    );
     let aside = to.clone();
     let names = [
         "log",

@@ -253,7 +253,9 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
     };
     let file = file.map_err(failed)?;
     match file.try_lock() {
-        Ok(()) => private::close_dir(dir, is_own).map(|()| file).map_err(failed),
+        Ok(()) => private::close_dir(dir, is_own)
+            .map(|()| file)
+            .map_err(failed),
         Err(TryLockError::WouldBlock) => Err(StartError::Locked(dir.to_owned())),
         Err(TryLockError::Error(source)) => Err(failed(source)),
     }

@@ -206,7 +206,10 @@ async fn a_node_that_was_added_takes_part_and_one_that_was_removed_does_not_coun
     let gone = (0..3).find(|slot| *slot != leader).unwrap();
     let gone_id = cluster.specs[gone].id;
     cluster.kill(gone).await;
-    let removing = cluster.node(leader).consensus.remove_node(gone_id, crate::MissingEvents::Reject);
+    let removing = cluster
+        .node(leader)
+        .consensus
+        .remove_node(gone_id, crate::MissingEvents::Reject);
     tokio::time::timeout(LIMIT, removing)
         .await
         .unwrap()

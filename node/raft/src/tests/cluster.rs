@@ -179,7 +179,8 @@ async fn one_node_is_a_whole_cluster() {
 async fn messages_with_a_wrong_header_are_rejected() {
     let mut cluster = Cluster::running(3).await;
     let consensus = &cluster.node(0).consensus;
-    let mut client = peer_client(connect_lazily(&cluster.specs[1].address, &MemberTls::default()).unwrap());
+    let mut client =
+        peer_client(connect_lazily(&cluster.specs[1].address, &MemberTls::default()).unwrap());
     let right = consensus.header(2);
     let mut renew = async |header: pb::Header| {
         let request = pb::RenewRequest {

@@ -344,7 +344,8 @@ async fn send_snapshot(
         .map(|meta| pb::SnapshotMeta { membership, ..meta });
     let steps = [Step::Offer(offer), Step::Chunk(chunk)];
     let steps = stream::iter(steps.map(|step| pb::SnapshotRequest { step: Some(step) }));
-    let mut client = peer_client(connect_lazily(&cluster.specs[0].address, &MemberTls::default()).unwrap());
+    let mut client =
+        peer_client(connect_lazily(&cluster.specs[0].address, &MemberTls::default()).unwrap());
     let mut responses = client.snapshot(steps).await?.into_inner();
     while responses.message().await?.is_some() {}
     Ok(())
@@ -450,9 +451,15 @@ fn fuzz_small_files_of_a_data_directory() {
         Generations::begin(SmallFiles::new(dir), 9)
             .unwrap()
             .advance();
-        Peers::new(1, &[], 1, roomcast_platform::memory::Memory::of_machine(), MemberTls::default())
-            .contacts
-            .load(dir);
+        Peers::new(
+            1,
+            &[],
+            1,
+            roomcast_platform::memory::Memory::of_machine(),
+            MemberTls::default(),
+        )
+        .contacts
+        .load(dir);
         match stored_groups(dir) {
             // The log allocates an index per group.
             Ok(groups) => assert!((1..=1 << 16).contains(&groups.unwrap())),

@@ -1,13 +1,16 @@
-//! Creates the secret and the policy file of `roomcast dev --mode production`.
+//! Creates the cluster secret of `roomcast dev`, and the files of its production mode.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use roomcast_platform::files::private;
+use roomcast_platform::tls::random_secret;
 use roomcast_proto::engineio::base64;
 use roomcast_types::ids::Entropy;
 
+/// The nodes' configuration file, in the data directory. It has only the cluster secret.
+pub(super) const CLUSTER_SECRET_FILE: &str = "secret.toml";
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";
 /// The policy file, in the data directory.
@@ -45,20 +48,22 @@ impl Files {
     /// Creates the files that do not exist yet, and upgrades an unedited policy file.
     pub(super) fn make(&self) -> io::Result<()> {
         let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
-        make(&self.secret, 0o600, &format!("{}\n", secret.concat()))?;
+        make(&self.secret, &format!("{}\n", secret.concat()))?;
         if fs::read_to_string(&self.policy).is_ok_and(|text| is_old_default(&text)) {
             fs::remove_file(&self.policy)?;
         }
-        make(&self.policy, 0o644, POLICY)
+        make(&self.policy, POLICY)
     }
 }
 
-fn make(path: &Path, mode: u32, text: &str) -> io::Result<()> {
-    let file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path);
+/// Creates the cluster secret, unless it exists.
+pub(super) fn make_cluster_secret(data_dir: &Path) -> io::Result<()> {
+    let text = format!("secret = [\"{}\"]\n", random_secret());
+    make(&data_dir.join(CLUSTER_SECRET_FILE), &text)
+}
+
+fn make(path: &Path, text: &str) -> io::Result<()> {
+    let file = private::options().write(true).create_new(true).open(path);
     match file {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         file => file?.write_all(text.as_bytes()),

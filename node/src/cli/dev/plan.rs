@@ -1,13 +1,14 @@
 //! Assigns ports, directories and command lines to the nodes of a development cluster.
 
 use std::fmt::Write as _;
-use std::io;
+use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
+use roomcast_platform::files::private;
 use roomcast_types::ids::NodeId;
 
-use super::files::Files;
+use super::files::{CLUSTER_SECRET_FILE, Files, make_cluster_secret};
 use super::login::AUDIENCE;
 use crate::config::{DevSettings, Mode};
 
@@ -118,14 +119,16 @@ impl Plan {
     /// # Errors
     /// Returns `Ok(Err(count))` if the directory holds a different number of nodes.
     pub(crate) fn claim(&self, data_dir: &Path) -> io::Result<Result<(), String>> {
-        std::fs::create_dir_all(data_dir)?;
+        private::create_dir_all(data_dir)?;
+        private::close_dir(data_dir, |name| name.starts_with("node"))?;
+        make_cluster_secret(data_dir)?;
         let path = data_dir.join(COUNT_FILE);
         let own = self.nodes.len().to_string();
         match std::fs::read_to_string(&path) {
             Ok(count) if count.trim() == own => Ok(Ok(())),
             Ok(count) => Ok(Err(count.trim().to_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                std::fs::write(&path, own + "\n")?;
+                writeln!(private::create(&path)?, "{own}")?;
                 Ok(Ok(()))
             }
             Err(error) => Err(error),
@@ -154,6 +157,7 @@ fn page_origins(bind: IpAddr, port: u16) -> String {
 
 fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String> {
     let data_dir = config.data_dir.join(format!("node-{}", node.id));
+    let secret = config.data_dir.join(CLUSTER_SECRET_FILE);
     let is_passed = |flag| config.passed.iter().any(|(passed, _)| *passed == flag);
     let mode = match config.mode {
         Mode::Production => "production",
@@ -167,6 +171,7 @@ fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String
         ("api-addr", node.api.to_string()),
         ("peer-addr", node.peer.to_string()),
         ("initial-cluster", cluster.to_owned()),
+        ("config", secret.display().to_string()),
     ];
     match (config.mode, &config.page_dir) {
         (Mode::Production, _) => {
@@ -242,7 +247,8 @@ mod tests {
             node.command_line(Path::new("/bin/roomcast")),
             "/bin/roomcast serve --mode development --node-id 2 --data-dir 'it'\\''s data/node-2' \
              --client-addr 127.0.0.1:3002 --api-addr 127.0.0.1:4002 --peer-addr 127.0.0.1:5002 \
-             --initial-cluster 1=127.0.0.1:5001,2=127.0.0.1:5002 --drain-timeout 5s --retention 3m"
+             --initial-cluster 1=127.0.0.1:5001,2=127.0.0.1:5002 \
+             --config 'it'\\''s data/secret.toml' --drain-timeout 5s --retention 3m"
         );
     }
 

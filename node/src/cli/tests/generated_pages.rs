@@ -80,7 +80,10 @@ fn setting_row(key: &Key, command: &Command) -> String {
     let readers =
         readers.filter(|command| has_flag(command, FILE_KEY.flag) && has_flag(command, key.flag));
     let (flag, readers) = match key.has_flag() {
-        true => (flag_with_value(key.flag, key.value), readers.map(Command::get_name).collect()),
+        true => (
+            flag_with_value(key.flag, key.value),
+            readers.map(Command::get_name).collect(),
+        ),
         false => ("No flag".to_owned(), vec!["serve"]),
     };
     let (help, default) = take_note(key.help, "default");

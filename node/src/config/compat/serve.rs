@@ -11,7 +11,8 @@ use super::sections::{
 };
 use super::view::{View, view};
 use crate::config::{
-    ApiOpen, ApiTokens, ClusterSecret, ConfigErrors, Mode, NodeConfig, Role, Sources, TrustedProxies,
+    ApiOpen, ApiTokens, ClusterSecret, ConfigErrors, Mode, NodeConfig, Role, Sources,
+    TrustedProxies,
 };
 
 /// The validated configuration of one node.
