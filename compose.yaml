@@ -5,6 +5,7 @@ name: roomcast
 x-settings: &settings
   ROOMCAST_MODE: development
   ROOMCAST_STRICT: "on"
+  ROOMCAST_CONFIG: /etc/roomcast/secret.toml
   ROOMCAST_DATA_DIR: /var/lib/roomcast/node
   ROOMCAST_CLIENT_ADDR: 0.0.0.0:3000
   ROOMCAST_API_ADDR: 0.0.0.0:4000
@@ -15,6 +16,8 @@ x-settings: &settings
 x-node: &node
   image: ${ROOMCAST_IMAGE:-roomcast:0.5.0}
   command: [serve]
+  depends_on:
+    secret: {condition: service_completed_successfully}
   read_only: true
   restart: unless-stopped
   # A node drains its clients for up to 25 s before it exits.
@@ -28,6 +31,21 @@ x-node: &node
     start_period: 60s
 
 services:
+  # Creates the cluster secret on the first start. It borrows the shell of the load balancer's image.
+  secret:
+    image: haproxy:3.2
+    user: "0:0"
+    read_only: true
+    command:
+      - sh
+      - -ec
+      - |
+        umask 077
+        cd /etc/roomcast
+        test -s secret.toml || echo "secret = ['$$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n')']" > secret.toml
+        chown 65532 secret.toml
+    volumes: ["secret:/etc/roomcast"]
+
   node1:
     <<: *node
     build: . # for all nodes, because concurrent builds of one image name can collide
@@ -35,7 +53,7 @@ services:
       <<: *settings
       ROOMCAST_NODE_ID: 1
     ports: ["127.0.0.1:4001:4000"]
-    volumes: ["node1:/var/lib/roomcast"]
+    volumes: ["node1:/var/lib/roomcast", "secret:/etc/roomcast:ro"]
 
   node2:
     <<: *node
@@ -43,7 +61,7 @@ services:
       <<: *settings
       ROOMCAST_NODE_ID: 2
     ports: ["127.0.0.1:4002:4000"]
-    volumes: ["node2:/var/lib/roomcast"]
+    volumes: ["node2:/var/lib/roomcast", "secret:/etc/roomcast:ro"]
 
   node3:
     <<: *node
@@ -51,7 +69,7 @@ services:
       <<: *settings
       ROOMCAST_NODE_ID: 3
     ports: ["127.0.0.1:4003:4000"]
-    volumes: ["node3:/var/lib/roomcast"]
+    volumes: ["node3:/var/lib/roomcast", "secret:/etc/roomcast:ro"]
 
   # It checks the nodes itself, so it does not wait for them to start.
   load-balancer:
@@ -65,6 +83,7 @@ services:
     volumes: ["./compose/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
 
 volumes:
+  secret:
   node1:
   node2:
   node3:

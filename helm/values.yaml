@@ -21,6 +21,11 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# Required: an existing Secret whose key `secret` has the cluster secret, with which the nodes
+# authenticate each other. Nodes read it when they start. Create it with
+# kubectl create secret generic NAME --from-literal=secret=$(openssl rand -hex 32)
+secret: ""
+
 # The pods with disks, which are the Raft voters: 1, 3, 5 or 7.
 replicas: 3
 
@@ -99,9 +104,9 @@ recover:
   enabled: false
 
 scaleGuard:
-  # Rejects a `kubectl scale` that removes nodes or the last gateway. Recommended. It is off by default
-  # because it needs Kubernetes 1.30 and the permission to create a cluster-wide admission policy.
-  enabled: false
+  # Rejects a `kubectl scale` that removes nodes or the last gateway, on Kubernetes 1.30 or later. Turn
+  # it off if you may not create a cluster-wide admission policy.
+  enabled: true
 
 gateway:
   # Pods without disks that only serve clients; then the pods with disks do not. Small clusters need
@@ -233,13 +238,6 @@ tls:
   clientSecret: ""
   # To run commands inside a pod, this Secret needs ca.crt, and its certificate the name localhost.
   apiSecret: ""
-  # For connections between nodes; also needs ca.crt. Every certificate of that CA is accepted as a
-  # cluster member, so use the CA for nothing else.
-  peerSecret: ""
-  # Or let cert-manager create a private CA and the peers' certificate.
-  certManager: false
-  # optional: nodes without TLS are also accepted. Use this while a running cluster migrates to TLS.
-  peers: required
   # An existing ConfigMap whose key `ca.crt` has private CAs to trust for identity providers,
   # webhooks, the trace collector and backup.s3. Nodes read it when they start.
   outgoingCaConfigMap: ""
@@ -330,8 +328,7 @@ httpRoute:
   timeouts: {}
 
 networkPolicy:
-  # With this, only the nodes, gateways and checks of this release reach the peer port; needed without
-  # peer TLS.
+  # With this, only the nodes, gateways and checks of this release reach the peer port.
   enabled: true
   # The sources that may reach the API port with api.expose: a list of NetworkPolicyPeer. Empty: none.
   apiFrom: []
@@ -460,9 +457,10 @@ securityContext:
   capabilities:
     drop: [ALL]
 
-# Two voters on one machine fail together. soft: separate machines are preferred. hard: they are
-# required, so draining a machine may leave a pod pending. none: only `affinity` applies.
-antiAffinity: soft
+# Two voters on one machine fail together. hard: separate machines are required, so draining a machine
+# may leave a pod pending. soft: they are preferred. auto: hard for voters in production mode, otherwise
+# soft. none: only `affinity` applies.
+antiAffinity: auto
 # true: voters are spread over zones where possible. hard: spreading is required, so a full or drained
 # zone can leave a pod pending. false: no constraint.
 zoneSpread: true

@@ -24,6 +24,7 @@ CLIENTS = 6
 DELIVERIES = "roomcast_deliveries_total"
 # Any other key of a service would have no effect here, so it must be added to `service` first.
 APPLIED = {"image", "command", "environment", "volumes", "read_only", "healthcheck", "ports", "stop_signal"}
+APPLIED |= {"user", "depends_on"}
 IGNORED = {"build", "restart", "stop_grace_period"}
 # A proxy in the environment must not receive these requests.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -54,10 +55,11 @@ class Host:
             self.roomcast.install(bench(), BENCH)
         self.client = self.roomcast.root / PROGRAM.lstrip("/")
 
-    def haproxy(self) -> Image:
-        """Returns a substitute for the official image: this machine's HAProxy, with that image's user."""
-        image = Image(self.folder / "haproxy", "99:99", [], {"PATH": "/usr/local/sbin"}, "/")
-        image.install(Path(locate("haproxy")), "/usr/local/sbin/haproxy")
+    def haproxy(self, user: str) -> Image:
+        """Returns a substitute for the official image: this machine's HAProxy and shell."""
+        image = Image(self.folder / "haproxy", user, [], {"PATH": "/usr/local/sbin"}, "/")
+        for program in ("haproxy", "sh", "od", "tr", "chown"):
+            image.install(Path(locate(program)), f"/usr/local/sbin/{program}")
         return image
 
     def service(self, name: str, spec: dict[str, Any]) -> Container:
@@ -65,22 +67,26 @@ class Host:
         unknown = {key for key, value in spec.items() if value} - APPLIED - IGNORED
         assert list(spec["networks"]) == ["default"], f"this test does not apply the networks of {name}"
         assert not unknown - {"networks"}, f"this test does not apply {unknown} of {name}"
-        command = list(spec["command"])
+        command = [word.replace("$$", "$") for word in spec["command"]]
         if spec["image"] == f"roomcast:{VERSION}":
             image = self.roomcast
         else:
             assert spec["image"].startswith("haproxy:"), spec["image"]
-            image = self.haproxy()
-            # The entry point of the official image adds these flags.
-            command[1:1] = ["-W", "-db"]
+            image = self.haproxy(spec.get("user", "99:99"))
+            if command[0] == "haproxy":
+                # The entry point of the official image adds these flags.
+                command[1:1] = ["-W", "-db"]
         mounts = []
         for volume in spec["volumes"]:
             source = Path(volume["source"])
             if volume["type"] == "volume":
                 # A new volume starts as a copy of the image's directory, including its owner.
                 source = self.folder / f"volume-{source}"
-                assert not source.exists(), f"{name} shares a volume"
-                run("cp", "--archive", image.root / volume["target"].lstrip("/"), source)
+                content = image.root / volume["target"].lstrip("/")
+                if content.exists():
+                    assert not source.exists(), f"{name} shares a data volume"
+                    run("cp", "--archive", content, source)
+                source.mkdir(exist_ok=True)
             else:
                 # A copy, because the umask of the checkout may hide the file from the image's user.
                 source = Path(shutil.copyfile(source, self.folder / source.name))
@@ -148,6 +154,12 @@ def compose(host: Host) -> None:
             attempt(host.client, "check", "--url", url)
         return metric(node, "roomcast_session_opens_total") > before
 
+    assert all(list(specs[node.name]["depends_on"]) == ["secret"] for node in nodes)
+    setup = containers["secret"]
+    setup.start()
+    assert setup.process and setup.process.wait(120) == 0
+    written = (host.folder / "volume-secret/secret.toml").read_text()
+    assert re.fullmatch(r"secret = \['[0-9a-f]{64}'\]\n", written)
     # The load balancer starts first, when no name resolves yet.
     for container in (entry, *nodes):
         container.start()

@@ -60,7 +60,8 @@ class Containers(unittest.TestCase):
 
     def test_compose_is_valid_and_publishes_ports_on_loopback_only(self) -> None:
         services = json.loads(compose_config())["services"].values()
-        self.assertEqual({port.get("host_ip") for each in services for port in each["ports"]}, {"127.0.0.1"})
+        ports = [port for each in services for port in each.get("ports", [])]
+        self.assertEqual({port.get("host_ip") for port in ports}, {"127.0.0.1"})
 
     def test_compose_builds_the_image_of_all_nodes_once(self) -> None:
         services = json.loads(compose_config())["services"].values()

@@ -68,7 +68,8 @@ class Publishing(unittest.TestCase):
         )
         run(crane, "validate", "--remote", image, env=self.environment)
         chart = (f"oci://{address}/some-owner/charts/roomcast", "--version", VERSION, "--plain-http")
-        rendered = run(helm, "template", "chat", *chart, "--set", "mode=development", env=self.environment)
+        values = "mode=development,secret=chat"
+        rendered = run(helm, "template", "chat", *chart, "--set", values, env=self.environment)
         images = {line.strip() for line in rendered.splitlines() if line.strip().startswith("image:")}
         self.assertEqual(images, {f'image: "{image}"'})
 

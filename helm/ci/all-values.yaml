@@ -62,8 +62,6 @@ api:
 tls:
   clientSecret: client-certificate
   apiSecret: api-certificate
-  peerSecret: node-certificate
-  peers: optional
   outgoingCaConfigMap: private-cas
 trustedProxies: [10.0.0.7, "fd00::/8"]
 forwardedHeader: x-forwarded-for

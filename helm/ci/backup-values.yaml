@@ -1,10 +1,9 @@
-# A release that starts from a backup in S3, with peer certificates from cert-manager.
+# A release that starts from a backup in S3.
 api:
   expose: true
   tokenSecret: api-tokens
 tls:
   apiSecret: api-certificate
-  certManager: true
   outgoingCaConfigMap: private-cas
 persistence:
   name: data2

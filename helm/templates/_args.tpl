@@ -46,12 +46,6 @@
 - --{{ $port }}-tls-key-file
 - /etc/roomcast/tls/{{ $port }}/tls.key
 {{- end }}
-{{- if include "roomcast.tlsSecret" (list . "peer") }}
-- --peer-tls-ca-file
-- /etc/roomcast/tls/peer/ca.crt
-- --peer-tls
-- {{ .Values.tls.peers }}
-{{- end }}
 {{- with .Values.trustedProxies }}
 - --trusted-proxies
 - {{ join "," . | quote }}
@@ -159,25 +153,22 @@
 {{- join "," $pairs -}}
 {{- end -}}
 
-{{/* The Secret that cert-manager writes for tls.certManager. */}}
-{{- define "roomcast.issuedSecret" -}}
-{{ include "roomcast.fullname" . }}-peer-tls
+{{/* The variable with the cluster secret, given (list CONTEXT IS_OPTIONAL). */}}
+{{- define "roomcast.secretVariable" -}}
+- name: ROOMCAST_SECRET
+  valueFrom:
+    secretKeyRef: {name: {{ quote (first .).Values.secret }}, key: secret, optional: {{ last . }}}
 {{- end -}}
 
 {{/* The Secret with a port's certificate, given (list CONTEXT PORT); empty: the port has no TLS. */}}
 {{- define "roomcast.tlsSecret" -}}
-{{- $root := first . -}}
-{{- if and (eq (last .) "peer") $root.Values.tls.certManager -}}
-{{- include "roomcast.issuedSecret" $root -}}
-{{- else -}}
-{{- get $root.Values.tls (printf "%sSecret" (last .)) | default "" -}}
-{{- end -}}
+{{- get (first .).Values.tls (printf "%sSecret" (last .)) | default "" -}}
 {{- end -}}
 
 {{/* The ports that have a certificate, with commas between them. */}}
 {{- define "roomcast.tlsPorts" -}}
 {{- $ports := list -}}
-{{- range $port := list "client" "api" "peer" -}}
+{{- range $port := list "client" "api" -}}
 {{- if include "roomcast.tlsSecret" (list $ $port) -}}
 {{- $ports = append $ports $port -}}
 {{- end -}}

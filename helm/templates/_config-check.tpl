@@ -50,8 +50,7 @@ tells a missing object from a rendering without a cluster.
 {{- define "roomcast.isSettled" -}}
 {{- $root := first . -}}
 {{- if eq $root.Scope "full" -}}
-  {{- /* cert-manager writes its Secret only after the check. */ -}}
-  {{- if not (and (eq (last .) (include "roomcast.issuedSecret" $root)) (include "roomcast.isMissing" .)) }}true{{ end -}}
+true
 {{- else if and (last .) (not (include "roomcast.isExtra" (list $root (last .)))) -}}
   {{- if include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson }}true{{ end -}}
 {{- end -}}

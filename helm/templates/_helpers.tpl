@@ -128,6 +128,11 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if an admission policy checks `kubectl scale`. Kubernetes has such policies from 1.30. */}}
+{{- define "roomcast.guardsScale" -}}
+{{- if and (.Values.scaleGuard).enabled (semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version) }}true{{ end -}}
+{{- end -}}
+
 {{/* Takes (list DRAIN_VALUES THEIR_NAME). */}}
 {{- define "roomcast.drainGuard" -}}
 {{- $drain := first . -}}
@@ -139,6 +144,10 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 
 {{/* Checks that a schema cannot express. */}}
 {{- define "roomcast.guards" -}}
+{{- if not .Values.secret -}}
+{{- $name := printf "%s-secret" (include "roomcast.fullname" .) -}}
+{{- fail (printf "secret: required, because the nodes authenticate each other with it. Run `kubectl -n %s create secret generic %s --from-literal=secret=$(openssl rand -hex 32)`, and add `--set secret=%s`" .Release.Namespace $name $name) -}}
+{{- end -}}
 {{- $ports := list (int .Values.ports.client) (int .Values.ports.api) (int .Values.ports.peer) -}}
 {{- if ne (len ($ports | uniq)) 3 -}}
 {{- fail "ports: client, api and peer must be three different ports" -}}
@@ -150,12 +159,6 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- end -}}
 {{- if and .Values.webhooks.urls (eq .Values.mode "production") (not (or .Values.webhooks.secret $settings.webhook_secret_file)) -}}
 {{- fail "webhooks.secret: required in production: a Secret with the key `secrets`" -}}
-{{- end -}}
-{{- if and (eq .Values.tls.peers "optional") (not (include "roomcast.tlsSecret" (list . "peer"))) -}}
-{{- fail "tls.peers: `optional` needs tls.certManager, or tls.peerSecret: a Secret with tls.crt, tls.key and ca.crt" -}}
-{{- end -}}
-{{- if and .Values.tls.certManager .Values.tls.peerSecret -}}
-{{- fail "tls.certManager: cannot be combined with tls.peerSecret" -}}
 {{- end -}}
 {{- $volumes := include "roomcast.files" . | fromYaml | keys -}}
 {{- range .Values.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end -}}

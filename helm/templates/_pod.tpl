@@ -58,6 +58,7 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        {{- include "roomcast.secretVariable" (list . false) | nindent 8 }}
         - name: ROOMCAST_LOG
           value: {{ .Values.log | quote }}
         {{- if include "roomcast.leaves" . }}
@@ -201,7 +202,8 @@ topologySpreadConstraints:
 {{- $affinity := deepCopy .Values.affinity -}}
 {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "roomcast.selectorLabels" . | fromYaml)) -}}
 {{- if ne .Values.antiAffinity "none" -}}
-{{- $isHard := eq .Values.antiAffinity "hard" -}}
+{{- $holdsData := and (eq .Values.mode "production") (ne (include "roomcast.role" .) "gateway") -}}
+{{- $isHard := or (eq .Values.antiAffinity "hard") (and (eq .Values.antiAffinity "auto") $holdsData) -}}
 {{- $kind := printf "%sDuringSchedulingIgnoredDuringExecution" (ternary "required" "preferred" $isHard) -}}
 {{- $anti := default dict $affinity.podAntiAffinity -}}
 {{- $own := ternary $term (dict "weight" 100 "podAffinityTerm" $term) $isHard -}}

@@ -105,29 +105,6 @@ starts at the highest ordinal and waits for each pod, but it ignores the pods be
 {{- end -}}
 {{- end -}}
 
-{{/* Rejects a change of tls.certManager after which old and new pods could not connect. Takes (list CONTEXT STATEFULSET). */}}
-{{- define "roomcast.certManagerGuard" -}}
-{{- $root := first . }}{{ $set := last . }}{{ $tls := $root.Values.tls -}}
-{{- $issued := include "roomcast.issuedSecret" $root -}}
-{{- $specs := list $set.spec.template.spec -}}
-{{- range $ordinal := until (int $set.spec.replicas) -}}
-  {{- $pod := include "roomcast.lookup" (list $root "v1" "Pod" (printf "%s-%d" $set.metadata.name $ordinal)) | fromJson -}}
-  {{- with $pod.spec }}{{ $specs = append $specs . }}{{ end -}}
-{{- end -}}
-{{- range $specs -}}
-  {{- $secret := "" -}}
-  {{- range .volumes }}{{ if eq .name "peer-tls" }}{{ $secret = .secret.secretName }}{{ end }}{{ end -}}
-  {{- $isRequired := contains "\"--peer-tls\",\"required\"" (toJson (first .containers).args) -}}
-  {{- if and $tls.certManager (not $secret) (ne $tls.peers "optional") -}}
-    {{- fail "tls.certManager: some running nodes have no peer certificate, and the new pods would reject them. Upgrade with tls.peers=optional first, wait for the rollout, then upgrade with tls.peers=required" -}}
-  {{- else if and $tls.certManager $secret (ne $secret $issued) -}}
-    {{- fail (printf "tls.certManager: the running nodes trust the CA of the Secret %s, and would reject the new pods. Keep tls.peerSecret" $secret) -}}
-  {{- else if and (eq $secret $issued) $isRequired (not (or $tls.certManager $tls.peerSecret)) -}}
-    {{- fail "tls.certManager: the running nodes require peer certificates, and would reject the new pods. Upgrade with tls.peers=optional first, and wait for the rollout" -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
 {{- define "roomcast.upgradeGuards" -}}
 {{- with $set := include "roomcast.runningSet" . | fromJson -}}
 {{- $running := int $set.spec.replicas -}}
@@ -144,11 +121,13 @@ starts at the highest ordinal and waits for each pod, but it ignores the pods be
 {{- if ne $claim (include "roomcast.claimName" $) -}}
 {{- fail (printf "persistence.name: must stay `%s`, because the running pods use those claims. To change it for a restore, uninstall the release first" $claim) -}}
 {{- end -}}
-{{- include "roomcast.certManagerGuard" (list $ $set) -}}
+{{- if not (contains "\"ROOMCAST_SECRET\"" (toJson (first $set.spec.template.spec.containers).env)) -}}
+{{- fail "the running nodes have version 0.4.0 or earlier, and would reject the new pods. Save the values with `helm get values`, run `helm uninstall`, which keeps the disks, and install this chart under the same name" -}}
+{{- end -}}
 
 {{- if lt $wanted $running -}}
 {{- if not (include "roomcast.leaves" $) -}}
-{{- $manual := ternary "" ", or remove one pod at a time with `kubectl scale` and `roomcast remove-node`" (not (empty ($.Values.scaleGuard).enabled)) -}}
+{{- $manual := ternary "" ", or remove one pod at a time with `kubectl scale` and `roomcast remove-node`" (not (empty (include "roomcast.guardsScale" $))) -}}
 {{- fail (printf "replicas: with core.leaveWhenScaledDown=false, the nodes of the removed pods would stay voters. Turn it on first%s" $manual) -}}
 {{- end -}}
 {{- $ready := int (include "roomcast.runningPods" (list $ $wanted) | fromJson).ready -}}

@@ -31,10 +31,6 @@ drain_pace: drain.pace
 backup_max_age: backup.maxAge
 api_token_file: api.tokenSecret
 api_open: api.open
-peer_tls: tls.peers
-peer_tls_cert_file: tls.peerSecret or tls.certManager
-peer_tls_key_file: tls.peerSecret or tls.certManager
-peer_tls_ca_file: tls.peerSecret or tls.certManager
 outgoing_ca_file: tls.outgoingCaConfigMap
 trusted_proxies: trustedProxies
 forwarded_header: forwardedHeader

@@ -30,12 +30,21 @@ spec:
       env:
         - name: POD_NAME
           value: {{ include "roomcast.fullname" . }}-0
+        {{- /* On an install, this release or its parent may create the Secret only after the check. */}}
+        {{- $isLater := and .Release.IsInstall (ne .Scope "full") (or .PrecedesParent (include "roomcast.isExtra" (list . .Values.secret))) }}
+        {{- if $isLater }}
+        - name: ROOMCAST_SECRET
+          value: placeholder-for-the-configuration-check
+        {{- else }}
+        {{- /* A missing Secret then causes an error message, and not a pod that never starts. */}}
+        {{- include "roomcast.secretVariable" (list . true) | nindent 8 }}
+        {{- end }}
         {{- if .Component }}
         - name: POD_IP
           valueFrom:
             fieldRef:
               fieldPath: status.podIP
-        {{- else }}
+        {{- else if not $isLater }}
         {{- /* Also on an install, because a rollback runs the hook of the revision that it deploys. */}}
         - name: ROOMCAST_CHECK_CLUSTER
           value: "true"

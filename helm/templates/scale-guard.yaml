@@ -1,7 +1,4 @@
-{{- if (.Values.scaleGuard).enabled }}
-{{- if semverCompare "<1.30-0" .Capabilities.KubeVersion.Version }}
-{{- fail "scaleGuard.enabled: needs Kubernetes 1.30 or later, which has ValidatingAdmissionPolicy" }}
-{{- end }}
+{{- if include "roomcast.guardsScale" . }}
 {{- $nodes := include "roomcast.fullname" . }}
 {{- /* These objects have no namespace, so their name includes it. */}}
 {{- $name := printf "%s.%s.scale-guard" $nodes .Release.Namespace }}

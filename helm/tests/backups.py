@@ -84,8 +84,7 @@ def check_schedule(render: Renderer, binary: str, claim: Claim) -> None:
                                                "resources", "volume", "s3.image", "s3.endpoint", "s3.region")]
     reused, error = render([*ENABLED, *S3, "tls.apiSecret=certificate", *absent], {})
     claim("backup", f"has the same defaults after --reuse-values\n{error}", reused == docs)
-    absent = ["backup=null", "restore=null", "persistence.name=null", "tls.certManager=null",
-              "service.appProtocol=null"]
+    absent = ["backup=null", "restore=null", "persistence.name=null", "service.appProtocol=null"]
     claim("older values", "render as the defaults do", render(absent, {}) == render([], {}))
 
     docs, _ = render([*ENABLED, *VOLUME, "backup.maxAge=off"], {})

@@ -34,6 +34,9 @@ def check_cells(helm: str, chart: Path, kube: str, namespace: str,
     named = set(re.findall(r"\b\w+-roomcast[\w-]*:\d+", guide.PAGE.read_text()))
     claim("cells", f"have the Services {named}: {services}", bool(named) and named <= services)
     secrets = {each["secret"]["secretName"] for each in pod(new_nodes)["volumes"] if "secret" in each}
+    variables = [entry.get("valueFrom", {}) for nodes in (old_nodes, new_nodes)
+                 for entry in pod(nodes)["containers"][0]["env"]]
+    secrets |= {each["secretKeyRef"]["name"] for each in variables if "secretKeyRef" in each}
     claim("cells", f"mount the Secrets that the page creates: {secrets}",
           secrets == set(re.findall(r"create secret generic (\S+)", script)))
     reachable = {rule["ports"][0]["port"] for rule in find(new, "NetworkPolicy")["spec"]["ingress"]

@@ -27,7 +27,7 @@ from configuration import check_configuration, check_live_configuration, job_pro
 from links import check_links
 from monitoring import check_alert_values, check_monitoring
 from objects import WORKLOADS, Doc, box, find, of_kind, pod
-from render import Renderer
+from render import SECRET, Renderer
 from repair import check_repair
 from storage import check_storage
 from upgrades import check_upgrades
@@ -70,7 +70,8 @@ REFUSED = [
     (["backends.policies./chat=open"], "policies"),
     (["webhooks.urls./chat=ftp://app"], "urls"),
     (["webhooks.urls./chat=http://app"], "webhooks.secret"),
-    (["tls.peers=optional"], "tls.peerSecret"),
+    (["secret="], "create secret generic rel-roomcast-secret --from-literal=secret=$(openssl"),
+    (["settings.secret=visible"], "secret"),
     (["trustedProxies={balancer}"], "trustedProxies"),
     (["service.externalTrafficPolicy=Local"], "externalTrafficPolicy"),
     (["service.loadBalancerSourceRanges={10.0.0.0/8}"], "loadBalancerSourceRanges"),
@@ -96,7 +97,7 @@ REFUSED = [
     (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true", "mode=development",
       "backup.schedule=@weekly"], "backup.maxAge"),
     (["persistence.name=api", "api.tokenSecret=s"], "another volume"),
-    (["tls.certManager=true", "tls.peerSecret=s"], "cannot be combined"),
+    (["tls.peerSecret=s"], "peerSecret"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.disabled={Typo}"], "`Typo`"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.overrides.Typo.for=1m"], "`Typo`"),
     (["metrics.alerts.overrides.RoomcastPeerDown.severity=info"], "severity"),
@@ -116,7 +117,7 @@ REFUSED = [
 WATCHED = ["api.expose=true", "metrics.alerts.enabled=true", "metrics.dashboard.enabled=true"]
 
 # Kinds of others, for which Kubernetes has no schema.
-FOREIGN = ("Certificate", "HTTPRoute", "Issuer", "PodMonitor", "PrometheusRule", "ServiceMonitor")
+FOREIGN = ("HTTPRoute", "PodMonitor", "PrometheusRule", "ServiceMonitor")
 
 
 class Report:
@@ -145,7 +146,7 @@ def template(helm: str, kube: str, values: Path | None = None,
     command += ["--kube-version", f"{kube}.0"]
     if values:
         command += ["-f", str(values)]
-    for pair in sets or []:
+    for pair in [SECRET, *(sets or [])]:
         command += ["--set", pair]
     return run(command)
 
@@ -173,7 +174,7 @@ def check_matrix(report: Report, helm: str, lint_version: str,
     rendered = {}
     for values in VALUES:
         name = values.name if values else "default values"
-        command = [helm, "lint", "--strict", "--kube-version", lint_version, str(CHART)]
+        command = [helm, "lint", "--strict", "--kube-version", lint_version, "--set", SECRET, str(CHART)]
         lint = run(command + (["-f", str(values)] if values else []))
         report.claim(name, f"lints strictly\n{lint.stdout}{lint.stderr}", lint.returncode == 0)
         for kube in kubes:
@@ -230,6 +231,11 @@ def check_platforms(report: Report, helm: str, kube: str) -> None:
     docs = read(template(helm, kube, sets=sets).stdout)
     keys = [term["topologyKey"] for term in nodes(docs)["affinity"]["podAntiAffinity"][kind]]
     report.claim("affinity", f"is merged: {keys}", keys == ["rack", "kubernetes.io/hostname"])
+    for mode, expected in (("production", [True, False]), ("development", [False, False])):
+        workloads = of_kind(read(template(helm, kube, sets=[f"mode={mode}", sets[-1]]).stdout), *WORKLOADS)
+        workloads.sort(key=lambda doc: doc["kind"] != "StatefulSet")
+        required = [kind in pod(doc)["affinity"]["podAntiAffinity"] for doc in workloads]
+        report.claim(mode, f"requires separate machines for voters, gateways: {required}", required == expected)
     labelled = [*docs, workload(docs)["template"], find(docs, "Deployment")["spec"]["template"]]
     report.claim("commonLabels", "are on every object and pod",
                  all(doc["metadata"]["labels"].get("team") == "chat" for doc in labelled))
@@ -241,13 +247,13 @@ def check_platforms(report: Report, helm: str, kube: str) -> None:
         chart = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": needs}
         (Path(parent) / "Chart.yaml").write_text(yaml.safe_dump(chart))
         done = run([helm, "template", parent, "--kube-version", kube,
-                    "--set", "roomcast.enabled=true"])
+                    "--set", f"roomcast.enabled=true,roomcast.{SECRET}"])
     report.claim("subchart", f"renders\n{done.stderr}", "kind: StatefulSet" in done.stdout)
 
 
 def check_scale_guard(report: Report, helm: str, oldest: str, kube: str) -> None:
     """The policy names this release's workloads. `helm/e2e` tests its rules on a real cluster."""
-    sets = ["scaleGuard.enabled=true", "gateway.enabled=true"]
+    sets = ["gateway.enabled=true"]
     docs = read(template(helm, kube, sets=sets).stdout)
     problems = schema_problems(kube, docs)
     report.claim("scaleGuard", f"fits the schemas: {problems}", not problems)
@@ -259,10 +265,10 @@ def check_scale_guard(report: Report, helm: str, oldest: str, kube: str) -> None
     report.claim("scaleGuard", f"covers {workloads}: {guarded}", guarded == workloads)
     bound = find(docs, "ValidatingAdmissionPolicyBinding")["spec"]["policyName"]
     report.claim("scaleGuard", "is bound", bound == policy["metadata"]["name"])
-    report.claim("scaleGuard", f"is rejected on Kubernetes {oldest}",
-                 "1.30 or later" in template(helm, oldest, sets=sets).stderr)
-    report.claim("default values", "need no cluster-wide permission",
-                 all("namespace" in doc["metadata"] for doc in read(template(helm, kube).stdout)))
+    for version, values in ((oldest, []), (kube, ["scaleGuard.enabled=false"])):
+        docs = read(template(helm, version, sets=values).stdout)
+        report.claim(f"{values} on Kubernetes {version}", "needs no cluster-wide permission",
+                     bool(docs) and all("namespace" in doc["metadata"] for doc in docs))
 
 
 def check_refusals(report: Report, helm: str, kube: str) -> None:
@@ -410,8 +416,8 @@ def main() -> None:
     check_version(report, read(template(helm, kubes[-1]).stdout))
     check_scale_guard(report, helm, kubes[0], kubes[-1])
     check_platforms(report, helm, kubes[-1])
-    check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1]], binary,
-                        report.claim)
+    check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1], "--set", SECRET],
+                        binary, report.claim)
     with tempfile.TemporaryDirectory() as scratch:
         render = Renderer(helm, CHART, kubes[-1], Path(scratch))
         rendered["a scale-down"] = check_upgrades(render, report.claim)

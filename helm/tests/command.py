@@ -134,9 +134,8 @@ POLICY = '["/"]\n"lobby" = "join publish"\n'
 # What the reader's Secrets and ConfigMaps hold, by the files that the chart mounts.
 GIVEN = {
     **{f"/etc/roomcast/tls/{port}/tls.{kind}": CERTIFICATE
-       for port in ("client", "api", "peer") for kind in ("crt", "key")},
+       for port in ("client", "api") for kind in ("crt", "key")},
     "/etc/roomcast/outgoing-ca/ca.crt": CERTIFICATE,
-    "/etc/roomcast/tls/peer/ca.crt": CERTIFICATE,
     "/etc/roomcast/api/tokens":
         "a-token-of-thirty-two-characters\nchat backend a-token-for-one-program\n",
     "/etc/roomcast/webhooks/secrets": "whsec_" + 43 * "A" + "=\n",

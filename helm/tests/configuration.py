@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import subprocess
 import tempfile
 from pathlib import Path
@@ -12,8 +11,8 @@ from backups import reachable_ports
 from command import expand, files, started, with_file
 from keys import generated
 from links import mount_problems, security_problems
-from objects import Doc, box, find, is_hook, labels, of_kind, pod
-from render import EMPTY_NAMESPACE, Claim, Renderer
+from objects import WORKLOADS, Doc, box, find, is_hook, labels, of_kind, pod
+from render import Claim, Renderer
 
 RULES = "settings: {retention_by_room: {'/#a': 7d, '/#b': 1d}}"
 GATEWAY = "gateway: {enabled: true}"
@@ -42,9 +41,9 @@ FLAGS: list[tuple[list[str], list[str], list[str]]] = [
 # Values, and what the Job checks without `lookup`.
 SCOPES = [
     ("{}", "config"),
-    ("{tls: {peerSecret: later}, api: {tokenSecret: later, open: none}}", "config"),
+    ("{tls: {apiSecret: later}, api: {tokenSecret: later, open: none}}", "config"),
     ("{webhooks: {secret: later, urls: {/a: 'https://app'}}, clients: {tokenSecret: later}}", "config"),
-    ("tls: {certManager: true}", "config"),
+    ("extraObjects: [{kind: Secret, metadata: {name: cluster-secret}}]", "config"),
     ("clients: {policy: '', policyConfigMap: later}", "config"),
     ("{initContainers: [{name: wait}], extraVolumes: [{name: x, emptyDir: {}}]}", "config"),
     ("image: {tag: 0.2.0}", "policy"),
@@ -81,11 +80,13 @@ def run_job(job: Doc, binary: str) -> str:
             contents |= {path: text for path, text in files([]).items()
                          if path.startswith(mount["mountPath"])}
     env = {entry["name"]: entry.get("value", "10.0.0.1") for entry in box(job).get("env", [])}
+    secret = {entry["name"]: entry.get("value", 32 * "s")
+              for entry in box(job).get("env", []) if entry["name"] == "ROOMCAST_SECRET"}
     with tempfile.TemporaryDirectory() as scratch:
         words = box(job)["command"][1:] + box(job)["args"]
         line = [with_file(scratch, expand(word, env), contents) for word in words]
         done = subprocess.run([binary, *line], capture_output=True, text=True, timeout=60, check=False,
-                              env={"PATH": "/usr/bin:/bin"})
+                              env={"PATH": "/usr/bin:/bin", **secret})
     return f"exit {done.returncode}: {done.stdout}{done.stderr}" if done.returncode else ""
 
 
@@ -146,11 +147,11 @@ def check_live_configuration(render: Renderer, claim: Claim) -> None:
           asks == [True, False] and box(node)["resources"]["limits"] == {"memory": "3Gi"}
           and reachable_ports(docs, node) == {"peer"})
 
-    issued = {**EMPTY_NAMESPACE, "Secret/rel-roomcast-peer-tls": {"kind": "Secret"}}
-    for scope, live in itertools.product(("auto", "full"), (EMPTY_NAMESPACE, issued)):
-        docs, _ = render(["tls.certManager=true", f"configCheck.scope={scope}"], live)
-        claim(f"cert-manager with the scope {scope}", "is checked once its Secret exists",
-              ("--peer-tls" in box(find(docs, "Job"))["args"]) == (live is issued))
+    reference = {"secretKeyRef": {"name": "cluster-secret", "key": "secret", "optional": False}}
+    claim("the cluster secret", "reaches nodes and gateways only by reference",
+          not of_kind(docs, "Secret")
+          and all({"name": "ROOMCAST_SECRET", "valueFrom": reference} in box(doc)["env"]
+                  for doc in of_kind(docs, *WORKLOADS)))
 
     # The release that owns the live policy, and the hooks that must read it.
     for owner, readers in (("rel", ["post"]), (None, ["post"]), ("another", ["post", "pre"])):

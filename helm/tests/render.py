@@ -21,6 +21,9 @@ LOOKUP = """{{- define "roomcast.lookup" -}}
 {{- end -}}
 """
 
+# The one value without a default.
+SECRET = "secret=cluster-secret"
+
 # Every namespace has this object.
 EMPTY_NAMESPACE: Live = {"ConfigMap/kube-root-ca.crt": {"kind": "ConfigMap"}}
 
@@ -43,7 +46,7 @@ class Renderer:
         self.values.write_text(json.dumps({"global": {"live": live}, **(values or {})}))
         line = [self.helm, "template", "rel", str(self.parent if is_subchart else self.chart),
                 "--kube-version", self.kube, "-f", str(self.values)]
-        line += [f"--set={'rooms.' * is_subchart}{pair}" for pair in sets]
+        line += [f"--set={'rooms.' * is_subchart}{pair}" for pair in [SECRET, *sets]]
         done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
         return [doc for doc in yaml.safe_load_all(done.stdout) if doc], done.stderr
 

@@ -11,7 +11,6 @@ from render import EMPTY_NAMESPACE, Claim, Renderer, live_objects
 
 GATEWAYS = "gateway.enabled=true"
 RESTART = "settings.resume_window=3m"
-ISSUED, OPTIONAL = "tls.certManager=true", "tls.peers=optional"
 SCALED = "gateway.autoscaling.enabled=true"
 
 
@@ -81,13 +80,6 @@ UPGRADES = [
     Upgrade("another peer port", [], ["ports.peer=5001"], "ports.peer"),
     Upgrade("another disk size", [], ["persistence.size=20Gi"], lambda d: claim_size(d) == "10Gi"),
     Upgrade("another claim name", [], ["persistence.name=data2"], "must stay `data`"),
-    Upgrade("cert-manager in one step", [], [ISSUED], OPTIONAL),
-    Upgrade("cert-manager, first step", [], [ISSUED, OPTIONAL], bool),
-    Upgrade("cert-manager, second step", [ISSUED, OPTIONAL], [ISSUED], bool),
-    Upgrade("cert-manager in place of another CA", ["tls.peerSecret=own"], [ISSUED, OPTIONAL],
-            "Keep tls.peerSecret"),
-    Upgrade("cert-manager off in one step", [ISSUED], [], OPTIONAL),
-    Upgrade("cert-manager off in two steps", [ISSUED, OPTIONAL], [], bool),
     Upgrade("gateways on", [], [GATEWAYS], nodes_serve),
     Upgrade("gateways that do not start", [GATEWAYS, "core.role=all"], [GATEWAYS], nodes_serve,
             ("-gateway",)),
@@ -112,6 +104,11 @@ def check_upgrades(render: Renderer, claim: Claim) -> list[Doc]:
             docs, error = render(sets, {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
             claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
                   bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
+
+    earlier, _ = render([], {})
+    find(earlier, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"] = []
+    after, error = render([], live_objects(earlier))
+    claim("upgrade: from nodes without a secret", f"is rejected\n{error}", not after and "uninstall" in error)
 
     hooked: list[Doc] = []
     for case in UPGRADES:

@@ -57,7 +57,9 @@ class Cluster:
         self.helm_program = helm or str(FOLDER.parent / ".tools" / "helm" / "helm")
         self.chart = os.environ.get("CHART", str(FOLDER))
         self.image = os.environ.get("IMAGE", "")
-        self.values: list[str] = ["mode=development"]
+        # The scale guard would outlive the namespace, and a test cluster may have one machine.
+        self.values: list[str] = ["mode=development", "secret=cluster-secret", "scaleGuard.enabled=false",
+                                  "antiAffinity=soft"]
         if self.image:
             repository, _, tag = self.image.rpartition(":")
             self.values += [f"image.repository={repository}", f"image.tag={tag}"]

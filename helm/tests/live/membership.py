@@ -16,6 +16,8 @@ from .cluster import NAME, RELEASE, Cluster, Failed, LeftOut
 
 def install(cluster: Cluster) -> None:
     cluster.run(["kubectl", "create", "namespace", cluster.namespace])
+    cluster.kubectl("create", "secret", "generic", "cluster-secret",
+                    f"--from-literal=secret={secrets.token_hex(32)}")
     cluster.apply("install")
 
 
