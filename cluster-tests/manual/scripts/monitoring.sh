@@ -13,6 +13,7 @@ api_addr = "127.0.0.1:400$n"
 peer_addr = "127.0.0.1:500$n"
 seeds = ["127.0.0.1:5001", "127.0.0.1:5002", "127.0.0.1:5003"]
 bootstrap_expect = 1
+secret = ["only-for-test-clusters-on-loopback"]
 groups = 1
 END
   start $n

@@ -11,14 +11,11 @@ for n in 1 2 3; do
   practice_history $n plain
 done
 
-### optional-peer-tls
-peer_request() { curl -s -o /dev/null --http2-prior-knowledge "$@"; }
-for n in 1 2 3; do eventually peer_request http://127.0.0.1:500$n/; done
-
 ### peer-port
 for n in 1 2 3; do
-  eventually peer_request --cert tls.crt --key tls.key https://127.0.0.1:500$n/
-  fails peer_request http://127.0.0.1:500$n/
+  fails grep -e "$old" node$n.toml
+  fails grep -e "$old" -e "$new" node$n.log
+  fails curl -s -o /dev/null --http2-prior-knowledge http://127.0.0.1:500$n/
 done
-practice_publish 1 encrypted
-practice_history 3 "plain encrypted"
+practice_publish 1 rotated
+practice_history 3 "plain rotated"
