@@ -101,7 +101,7 @@ impl Reference {
     /// When the page lacks a file, or a file cannot be written.
     pub fn create(additions: &Additions) -> io::Result<Self> {
         let (page, signer) = (Page::read()?, RsaSigner::load()?);
-        let (service, peer) = (Authority::new()?, Authority::new()?);
+        let service = Authority::new()?;
         let credentials = Credentials::new(&service, temporary_folder(None)?)?;
         let folder = credentials.folder();
         for (name, text) in [
@@ -110,13 +110,10 @@ impl Reference {
             ("policy.toml", page.policy(&additions.policy)),
             ("jwt.pub", signer.public_pem.clone()),
             ("api-tokens", format!("ops all {}\n", credentials.api_token)),
-            ("peer-ca.crt", peer.pem.clone()),
         ] {
             fs::write(folder.join(name), text)?;
         }
-        for (name, authority) in [("service", &service), ("peer", &peer)] {
-            issue(authority, &folder.join(name))?;
-        }
+        issue(&service, &folder.join("service"))?;
         Ok(Self {
             page: Arc::new(page),
             signer: Arc::new(signer),

@@ -3,9 +3,9 @@
 use std::io;
 
 use roomcast_platform::shutdown::Tasks;
-use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, SECRET_FORM, TlsPort};
+use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, TlsPort};
 
-use crate::config::{NodeConfig, Role};
+use crate::config::NodeConfig;
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
@@ -28,14 +28,7 @@ impl PortTls {
             opened.transpose().map_err(invalid_setting(key))
         };
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
-        let is_alone = config.role != Role::Gateway && config.identity.is_alone();
-        if tls.secret.is_none() && !is_alone {
-            let problem = format!(
-                "secret is missing, and the cluster has other nodes; expected: \
-                 {SECRET_FORM}"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, problem));
-        }
+        config.require_secret().map_err(io::Error::other)?;
         Ok(Self {
             client_port: port("client", client, &tls.client_port, CLIENT_PROTOCOLS)?,
             api_port: port("api", api, &tls.api_port, API_PROTOCOLS)?,

@@ -45,6 +45,7 @@ pub(super) fn flags() -> impl Iterator<Item = Arg> {
 
 pub(super) fn run(args: Args) -> Result<(), Failure> {
     let config = NodeConfig::check(args.settings.sources()).map_err(with_first_steps)?;
+    config.require_secret()?;
     start_log()?;
     process::end_with_parent()?;
     let load = move || NodeConfig::check(args.settings.sources());

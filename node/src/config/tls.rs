@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 pub use roomcast_platform::tls::{CertificateFiles, ClusterSecret};
 use roomcast_platform::tls::{SECRET_FORM, chain, pair, private_key, roots};
 
-use super::error::Invalid;
+use super::NodeConfig;
+use super::error::{ConfigError, ConfigErrors, Invalid};
 use super::reader::Reader;
+use super::role::Role;
 
 const CERTIFICATE_FORM: &str =
     "a PEM file with the certificate, followed by any intermediate certificates";
@@ -42,6 +44,23 @@ impl TlsSection {
             secret,
             outgoing_ca_file: outgoing.map(|(path, _)| path),
         }
+    }
+}
+
+impl NodeConfig {
+    /// Requires a secret, unless this is a single node. It is not part of [`Self::check`], because
+    /// an application can set the secret and the other nodes afterwards.
+    pub(crate) fn require_secret(&self) -> Result<(), ConfigErrors> {
+        let is_alone = self.role != Role::Gateway && self.identity.is_alone();
+        if is_alone || self.tls.secret.is_some() {
+            return Ok(());
+        }
+        Err(ConfigErrors(vec![ConfigError {
+            key: "secret".to_owned(),
+            origin: None,
+            wrong: "is missing, and the cluster has other nodes".to_owned(),
+            right: SECRET_FORM.to_owned(),
+        }]))
     }
 }
 
