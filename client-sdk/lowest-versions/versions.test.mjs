@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { binary, Cluster } from "../../cluster-tests/launchers/launcher.mjs";
 
 const FILES = {
-  "node-backend": ["host", "outbox", "application", "emitter", "security", "contract", "closing", "adapter", "bridge", "limits"],
+  "node-backend": ["host", "outbox", "application", "emitter", "security", "contract", "closing", "adapter", "bridge", "limits", "omissions"],
   web: ["connect", "links", "subscribe", "lifecycle", "frameworks", "server"],
 };
 const VERSIONS = { lowest: `--import=${new URL("hooks.mjs", import.meta.url).href}`, newest: "" };

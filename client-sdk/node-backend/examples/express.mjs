@@ -17,7 +17,7 @@ const app = express().use(sessions).get("/", (request, response) => response.sen
 const server = createServer(app);
 
 const io = new Server(server, { connectionStateRecovery: {} });
-useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS, waitForListen: true });
+useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS });
 
 io.engine.use(sessions);
 io.on("connection", (socket) => {

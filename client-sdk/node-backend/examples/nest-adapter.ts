@@ -10,7 +10,7 @@ export class RoomcastAdapter extends IoAdapter {
 
   override createIOServer(port: number, options?: ServerOptions): Server {
     const io = super.createIOServer(port, options), nodes = (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(",");
-    this.roomcast = useRoomcast(io, { nodes, clients: process.env.ROOMCAST_CLIENTS, waitForListen: true });
+    this.roomcast = useRoomcast(io, { nodes, clients: process.env.ROOMCAST_CLIENTS });
     return io;
   }
 

@@ -1,7 +1,8 @@
 // Connects the adapter servers and the `useRoomcast` processes of one application during a migration.
 import type { Namespace } from "socket.io";
 import type { Adapter, BroadcastOptions, Room } from "socket.io-adapter";
-import { Emitter } from "./emitter.js";
+import type { Emitter } from "./emitter.js";
+import { isRoomName } from "./rooms.js";
 import { within } from "./sending.js";
 
 export interface BridgeOptions {
@@ -10,11 +11,6 @@ export interface BridgeOptions {
 }
 
 const CLOSE_MS = 5000;
-
-/** An emitter that reaches only the clients of adapter servers. */
-export class AdapterEmitter extends Emitter {
-  protected override readonly reachesNodes = false;
-}
 
 export async function flushBridge(emitter: Emitter | undefined): Promise<void> {
   if (emitter) await within(CLOSE_MS, emitter.flush());
@@ -26,7 +22,8 @@ export function bridged(
 ): typeof Adapter {
   const across = ({ nsp }: Adapter, { rooms, except = new Set(), flags }: BroadcastOptions, isEvent = false) => {
     if (flags?.local || isMuted(isEvent, { rooms, except })) return undefined;
-    const selected = emitter.of((nsp as Namespace).name).to([...rooms]).except([...except]);
+    const all = emitter.of((nsp as Namespace).name).except([...except].filter(isRoomName));
+    const selected = rooms.size ? all.to([...rooms].filter(isRoomName)) : all;
     return flags?.volatile ? selected.volatile : selected;
   };
   return class extends Base {

@@ -4,23 +4,24 @@ import { bridged, type BridgeOptions } from "./bridge.js";
 import { NamespaceAdapter } from "./cluster/adapter.js";
 import type { BacklogOptions } from "./cluster/backlog.js";
 import { Hub } from "./cluster/hub.js";
-import { channelOf } from "./cluster/records.js";
 import { Emitter } from "./emitter.js";
 import { awaitAdaptersInClose, checkInternals, optionsOf } from "./internals.js";
-import type { NodesOptions } from "./nodes.js";
+import { checkNodesOptions, type NodesOptions } from "./nodes.js";
+import { ADAPTER_OPTIONS, checkChannel, checkCommonOptions } from "./options.js";
+import { guardEmptyRooms } from "./rooms.js";
 
 export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOptions, ClusterAdapterOptions {
-  /** The Roomcast namespace through which the servers of one application communicate. The default is `/socket.io-adapter`. */
-  channel?: string | undefined;
+  /** The Roomcast namespace through which the servers of one application communicate. Each application needs its own. */
+  channel: string;
 }
 
 /**
- * An adapter for servers that keep their own sockets: `io.adapter(createAdapter({ nodes }))`. All broadcasts go through
- * Roomcast's log, so all clients receive them in one order. With `connectionStateRecovery`, sessions outlive their server.
+ * An adapter for servers that keep their own sockets: `io.adapter(createAdapter({ nodes, channel }))`. All broadcasts go
+ * through Roomcast's log, so all clients receive them in one order. With `connectionStateRecovery`, sessions outlive their
+ * server.
  *
  * - Emits, acknowledgements and disconnects wait for the earlier broadcasts to the same client. While the queue is full
- *   (`queueBytesMax`), an emit or acknowledgement that would have to wait closes its client's connection. Retries under
- *   overload can reorder events.
+ *   (`queueBytesMax`), an emit or acknowledgement that would have to wait closes its client's connection.
  * - Events above `event_bytes_max` are sent in parts, if that setting is at least 256 KiB. A session above it goes to
  *   `onError`, and so does an event that is circular or nested about 500 levels deep.
  * - A session is saved when it starts, when its rooms change, and at least every 30 seconds. The sessions of a killed server
@@ -33,11 +34,12 @@ export interface AdapterOptions extends NodesOptions, BacklogOptions, BridgeOpti
  * - A starting server's clients wait until it has reached a node. In dynamic namespaces, this requires Socket.IO 4.8.
  * - `io.close()` waits for the last broadcasts, also with Socket.IO 4.7.
  */
-export function createAdapter(options: AdapterOptions, ...redisOptions: never[]): typeof Adapter {
-  // The Redis adapters take their options last, and JavaScript accepts such a leftover argument.
-  const channel = channelOf(Object.assign({}, ...redisOptions, options) as object);
+export function createAdapter(options: AdapterOptions): typeof Adapter {
+  checkChannel("createAdapter", options.channel);
+  checkCommonOptions("createAdapter", options, ADAPTER_OPTIONS);
+  checkNodesOptions(options);
   const { heartbeatInterval = 5000, heartbeatTimeout = 10_000 } = options;
-  const settings = { ...options, channel, heartbeatInterval, heartbeatTimeout };
+  const settings = { ...options, heartbeatInterval, heartbeatTimeout };
   const hubs = new WeakMap<Server, Hub>();
   const hubOf = (nsp: Namespace) => {
     const { server } = nsp;
@@ -45,6 +47,7 @@ export function createAdapter(options: AdapterOptions, ...redisOptions: never[])
     if (hub) return hub;
     checkInternals("createAdapter", nsp, Adapter);
     awaitAdaptersInClose(server);
+    guardEmptyRooms(nsp);
     hubs.set(server, hub = new Hub(settings, () => Boolean(optionsOf(server).connectionStateRecovery)));
     return hub;
   };
@@ -53,5 +56,5 @@ export function createAdapter(options: AdapterOptions, ...redisOptions: never[])
       super(nsp, hubOf(nsp));
     }
   };
-  return options.bridge ? bridged(adapter, new Emitter({ ...options, channel: false })) : adapter;
+  return options.bridge ? bridged(adapter, new Emitter({ ...options, channel: undefined })) : adapter;
 }

@@ -1,23 +1,23 @@
 import { MessageType } from "socket.io-adapter";
 import { Backlog, type BacklogOptions } from "./cluster/backlog.js";
 import { naming, type Call } from "./cluster/caller.js";
-import { channelOf, type Message } from "./cluster/records.js";
+import type { Message } from "./cluster/records.js";
 import { Relay } from "./cluster/relay.js";
-import { OUTSIDE_TOKEN, report, RoomcastError } from "./errors.js";
+import { report, RoomcastError } from "./errors.js";
 import type { Outcome } from "./lane.js";
-import { warn, type NodesOptions } from "./nodes.js";
+import type { NodesOptions } from "./nodes.js";
+import { ADAPTER_OPTIONS, checkChannel, checkCommonOptions } from "./options.js";
 import { Outbox } from "./outbox.js";
 import { read } from "./own.js";
-import { isJoinable } from "./rooms.js";
+import { isJoinable, isRoomName } from "./rooms.js";
 import { eventBytes, flushedNamespace, isEncodable } from "./sending.js";
 import { encode } from "./text.js";
 
 export interface EmitterOptions extends NodesOptions, BacklogOptions {
-  /**
-   * The `channel` of the application's adapter servers, or false if it has none. The emitter logs a copy of each operation
-   * there. If its token has the scope `read`, it makes no copies until an adapter server exists.
-   */
+  /** The `channel` of the application's adapter servers, if it has any. The emitter then reaches only their clients. */
   channel?: string | false | undefined;
+  /** With `channel`: whether the emitter also reaches the nodes' own clients, such as those of `useRoomcast`. */
+  bridge?: boolean | undefined;
 }
 
 type Names = string | string[];
@@ -25,23 +25,35 @@ type Names = string | string[];
 type EventsMap = Record<string, any>;
 type Arguments<Listener> = Listener extends (...args: infer All) => unknown ? All : unknown[];
 
+/** A missing name stays empty, and fails its operations. It must not select the main namespace. */
+function withSlash(namespace: unknown): string {
+  if (typeof namespace !== "string" || !namespace) return "";
+  return namespace.startsWith("/") ? namespace : `/${namespace}`;
+}
+
 /**
- * Emits to clients from a process without sockets, such as a worker. A namespace's events arrive once and in order, for the
- * clients of both `useRoomcast` and `createAdapter`. Call `await emitter.close()` before the process exits.
+ * Emits to clients from a process without sockets, such as a worker. A namespace's events arrive once and in order, or go to
+ * `onError`. The clients of `createAdapter` need the option `channel`. Call `await emitter.close()` before the process exits.
  */
 export class Emitter<Events extends EventsMap = EventsMap> {
-  /** False if only the clients of adapter servers are addressed. */
-  protected readonly reachesNodes: boolean = true;
+  /** False if only the clients of adapter servers are addressed. The nodes' own clients may belong to another application. */
+  private readonly reachesNodes: boolean;
   private readonly outbox: Outbox;
   private readonly backlog: Backlog;
   private readonly relay: Relay | undefined;
-  private scope: { namespace: string; target: { rooms: string[]; except: string[] }; class: "LOGGED" | "VOLATILE" };
+  /** `target.all` holds until the first `to`, so an empty list of rooms selects no socket. */
+  private scope: { namespace: string; target: { rooms: string[]; except: string[]; all: boolean }; class: "LOGGED" | "VOLATILE" };
 
   constructor(private readonly options: EmitterOptions, namespace = "/") {
+    const { channel = false } = options;
+    if (channel !== false) checkChannel("Emitter", channel);
+    // A worker can share its options with the application's adapter.
+    checkCommonOptions("Emitter", options, ADAPTER_OPTIONS);
+    this.reachesNodes = !channel || options.bridge === true;
     this.outbox = new Outbox(options);
     this.backlog = new Backlog(options, (name) => this.outbox.isStalled(name));
-    if (options.channel !== false) this.relay = new Relay(this.outbox, channelOf(options), options);
-    this.scope = { namespace: namespace || "/", target: { rooms: [], except: [] }, class: "LOGGED" };
+    if (channel) this.relay = new Relay(this.outbox, channel, options);
+    this.scope = { namespace: withSlash(namespace), target: { rooms: [], except: [], all: true }, class: "LOGGED" };
   }
 
   private with(change: Partial<typeof this.scope>): this {
@@ -52,12 +64,13 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   /** Returns an emitter for another namespace. */
   of(namespace: string): this {
-    return this.with({ namespace: namespace.startsWith("/") ? namespace : `/${namespace}` });
+    return this.with({ namespace: withSlash(namespace) });
   }
 
+  /** An empty list selects no socket. */
   to(rooms: Names): this {
     const { rooms: earlier, except } = this.scope.target;
-    return this.with({ target: { rooms: earlier.concat(rooms), except } });
+    return this.with({ target: { rooms: earlier.concat(rooms), except, all: false } });
   }
 
   in(rooms: Names): this {
@@ -65,8 +78,8 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   except(others: Names): this {
-    const { rooms, except } = this.scope.target;
-    return this.with({ target: { rooms, except: except.concat(others) } });
+    const { target } = this.scope;
+    return this.with({ target: { ...target, except: target.except.concat(others) } });
   }
 
   /** A disconnected or slow client misses a volatile event. */
@@ -76,26 +89,25 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   emit<Name extends keyof Events & string>(name: Name, ...args: Arguments<Events[Name]>): true {
     const { namespace, target } = this.scope, event = encode([name, ...args]), bytes = eventBytes(event);
-    if (!this.checkNames([event.name], event.name)) return true;
-    const { applied, copied } = this.reporting(name);
+    if (!this.isSendable([], event.name)) return true;
     if (this.reachesNodes) {
       if (!this.backlog.admit(namespace, { event: event.name })) return true;
       const release = this.backlog.add(namespace, bytes);
       const done = (outcome: Outcome) => {
         release();
-        applied(outcome);
+        this.reportFailure(outcome, event.name);
       };
       this.outbox.push({ publish: { ...this.scope, event }, done });
     }
     this.relay?.send(namespace, () => {
       const flags = this.scope.class === "VOLATILE" ? { volatile: true } : {};
       return { type: MessageType.BROADCAST, data: { packet: { type: 2, data: [name, ...read(event)] }, opts: { ...target, flags } } };
-    }, copied, { name: event.name, bytes });
+    }, { name: event.name, bytes });
     return true;
   }
 
   socketsJoin(names: Names): void {
-    if (!this.checkNames(names)) return;
+    if (!this.isSendable(names)) return;
     const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
     this.operate(
       ({ api, metadata }, options, done) => api.SocketsJoin({ namespace, target, rooms }, metadata, options, done),
@@ -104,7 +116,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   socketsLeave(names: Names): void {
-    if (!this.checkNames(names)) return;
+    if (!this.isSendable(names)) return;
     const { namespace, target } = this.scope, rooms = [names].flat().filter(isJoinable);
     this.operate(
       ({ api, metadata }, options, done) => api.SocketsLeave({ namespace, target, rooms }, metadata, options, done),
@@ -113,7 +125,7 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   }
 
   disconnectSockets(close = false): void {
-    if (!this.checkNames([])) return;
+    if (!this.isSendable([])) return;
     const { namespace, target } = this.scope;
     this.operate(
       ({ api, metadata }, options, done) => api.DisconnectSockets({ namespace, target, close }, metadata, options, done),
@@ -123,12 +135,12 @@ export class Emitter<Events extends EventsMap = EventsMap> {
 
   /** Resolves when every operation so far is committed, or was reported as failed. A wait of five seconds is a process warning. */
   flush(): Promise<void>;
-  /** Waits only for one namespace, such as `/chat`. Its copies stay queued while the `channel` is overloaded or full. */
+  /** Waits only for one namespace, such as `/chat`. With `bridge`, its copies stay queued while the `channel` is overloaded or full. */
   // eslint-disable-next-line @typescript-eslint/unified-signatures -- an optional parameter would not fit every listener's type
   flush(namespace: string): Promise<void>;
   async flush(argument?: unknown): Promise<void> {
-    const { outbox, relay } = this, namespace = flushedNamespace(argument);
-    await Promise.all([outbox.flush(namespace), namespace === undefined ? relay?.flush() : relay?.flushUnlessOverloaded()]);
+    const { outbox, relay } = this, namespace = this.reachesNodes ? flushedNamespace(argument) : undefined;
+    await Promise.all([outbox.flush(namespace), namespace === undefined ? undefined : relay?.flushUnlessOverloaded()]);
   }
 
   async close(): Promise<void> {
@@ -136,43 +148,23 @@ export class Emitter<Events extends EventsMap = EventsMap> {
     this.outbox.disconnect();
   }
 
-  /** Reports an operation with a malformed name and returns false. Such a name would fail the other operations of its batch. */
-  private checkNames(names: Names, event?: string): boolean {
-    const { namespace, target } = this.scope, isValid = [namespace, target.rooms, target.except, names].flat().every(isEncodable);
-    if (!isValid) report(this.options, new RoomcastError("invalid", "namespace, room and event names must be well-formed Unicode", event));
-    return isValid;
+  /** Whether an operation selects sockets and has valid names. Reports an invalid name, which could fail its whole batch. */
+  private isSendable(names: Names, event?: string): boolean {
+    const { namespace, target: { rooms, except, all } } = this.scope;
+    const isValid = [namespace, ...rooms, ...except, ...[names].flat()].every(isRoomName) && isEncodable(event);
+    const message = "a namespace or room is missing or empty, or a name is not well-formed Unicode";
+    if (!isValid) report(this.options, new RoomcastError("invalid", message, event));
+    return isValid && (all || rooms.length > 0);
   }
 
   /** Applies an operation to the nodes' sockets and to those of adapter servers. */
   private operate(call: Call<{ offset: string }>, message: Message): void {
     const { namespace } = this.scope, isRemoval = message.type !== MessageType.SOCKETS_JOIN;
-    const { applied, copied } = this.reporting();
-    if (this.reachesNodes) this.outbox.push({ namespace, call, isRemoval, done: applied });
-    this.relay?.send(namespace, () => message, copied);
+    if (this.reachesNodes) this.outbox.push({ namespace, call, isRemoval, done: (outcome) => { this.reportFailure(outcome); } });
+    this.relay?.send(namespace, () => message);
   }
 
-  /**
-   * Returns the callbacks for an operation and for its copy. A token that covers the channel, but not the namespace, is meant
-   * for adapter servers. The operation has then succeeded if its copy has.
-   */
-  private reporting(event?: string): { applied: (outcome: Outcome) => void; copied: (isCopied: boolean) => void } {
-    let isCopied = this.relay ? undefined : false, outside: RoomcastError | undefined;
-    const decide = () => {
-      if (!outside || isCopied === undefined) return;
-      if (isCopied) warn("roomcast: the emitter reaches only adapter servers in the namespaces that its token does not cover");
-      else report(this.options, naming(outside, event));
-    };
-    return {
-      applied: (outcome) => {
-        if (!(outcome instanceof RoomcastError)) return;
-        if (outcome.message.includes(OUTSIDE_TOKEN)) outside = outcome;
-        else report(this.options, naming(outcome, event));
-        decide();
-      },
-      copied: (value) => {
-        isCopied = value;
-        decide();
-      },
-    };
+  private reportFailure(outcome: Outcome, event?: string): void {
+    if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event));
   }
 }

@@ -61,7 +61,7 @@ export class Follower {
 
   private dial(): void {
     const node = this.node = this.nodes.dial();
-    const stream = this.stream = node.api.Follow({ namespace: this.namespace, after: this.after, events: true }, node.metadata);
+    const stream = this.stream = node.api.Follow({ namespace: this.namespace, all: true, after: this.after, events: true }, node.metadata);
     stream.on("data", (item: Followed__Output) => {
       if (this.stream !== stream) return;
       const gap = Boolean(item.gap) || !sameLog(item.offset, this.after);

@@ -157,6 +157,25 @@ export function awaitAdaptersInClose(io: Server): void {
   };
 }
 
+interface Operator { adapter?: { nsp?: { server?: object } }; to: (this: Operator, rooms: unknown) => unknown }
+const operatorPrototypes = new WeakSet<Operator>(), roomFilters = new WeakMap<object, (rooms: unknown) => unknown>();
+
+/**
+ * Filters the argument of every `to` and `in` of a server. They all call one method of `BroadcastOperator`, whose instances are
+ * created without a hook. So its prototype is patched, and behaves as before for other servers.
+ */
+export function filterRooms(nsp: Namespace, filter: (rooms: unknown) => unknown): void {
+  const operator = nsp.except([]) as unknown as Operator, prototype = Object.getPrototypeOf(operator) as Operator, { to } = prototype;
+  expecting("socket.io", nsp.server)("adapter" in operator, "BroadcastOperator.adapter");
+  roomFilters.set(nsp.server, filter);
+  if (operatorPrototypes.has(prototype)) return;
+  operatorPrototypes.add(prototype);
+  prototype.to = function (rooms) {
+    const own = roomFilters.get(this.adapter?.nsp?.server ?? this);
+    return to.call(this, own ? own(rooms) : rooms);
+  };
+}
+
 // Namespaces
 
 export const middlewaresOf = (nsp: Namespace): Handler[] => privateNamespace(nsp)._fns;

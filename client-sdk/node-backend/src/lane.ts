@@ -12,6 +12,10 @@ export type Outcome = string | RoomcastError;
 export interface Publish {
   publish: PublishRequest;
   done: (outcome: Outcome) => void;
+  /** Whether it must be repeated at the risk of a duplicate, because its loss could leave a client its access. */
+  isEssential?: boolean;
+  /** The time of its first attempt that may have been applied. */
+  doubtedAt?: number;
   /** Returns the jobs that take this job's place in the queue if its event is too large. */
   replace?: (() => Publish[]) | undefined;
 }
@@ -125,8 +129,8 @@ export function withEnd(job: Job, end: () => void): Job {
     done(outcome);
     if (!--remaining) end();
   };
-  const track = ({ publish, done, replace }: Publish): Publish => ({
-    publish,
+  const track = ({ done, replace, ...others }: Publish): Publish => ({
+    ...others,
     done: finishing(done),
     replace: replace && (() => {
       const parts = replace();

@@ -3,6 +3,7 @@ import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
 import type { ErrorOptions } from "./errors.js";
 import { observeConnections } from "./internals.js";
+import { invalidOption } from "./options.js";
 import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
 import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
@@ -82,13 +83,26 @@ export class Node {
   }
 }
 
+export function checkNodesOptions({ nodes, token, ca, onError }: Partial<Record<keyof NodesOptions, unknown>>): void {
+  // Any other scheme would be read as a host, which would get the token without TLS.
+  const isAddress = (node: unknown) => typeof node === "string" && /^(?:https?:\/\/|dns:\/*)?[^\s/]+\/?$/.test(node.trim());
+  if (!Array.isArray(nodes) || !nodes.length || !nodes.every(isAddress)) {
+    throw invalidOption("roomcast", "nodes", nodes, "an array with at least one HOST:PORT or https://HOST:PORT");
+  }
+  if (token !== undefined && (typeof token !== "string" || !/^[ -~]+$/.test(token.trim()))) {
+    throw new Error("roomcast: `token` must be one line of printable ASCII");
+  }
+  if (onError !== undefined && typeof onError !== "function") throw invalidOption("roomcast", "onError", onError, "a function");
+  // An empty value would make Node.js trust its default authorities.
+  if (ca !== undefined && !((typeof ca === "string" || ca instanceof Uint8Array) && ca.length)) throw invalidOption("roomcast", "ca", ca, "a certificate in the PEM format");
+}
+
 /** The nodes, one after the other. */
 export class Nodes {
   private next: number;
 
   constructor(private readonly options: NodesOptions) {
-    if (!options.nodes.length) throw new Error("roomcast: `nodes` names no node");
-    if (/[^ -~]/.test(options.token?.trim() ?? "")) throw new Error("roomcast: `token` must be one line of printable ASCII");
+    checkNodesOptions(options);
     // This checks grpc-js now, instead of at the first call.
     createCredentials(false, undefined);
     // Processes that start together do not all take the first one.

@@ -5,7 +5,7 @@ import { Lane, LARGE_BYTES, sizeOf, withEnd, type Job, type Operation, type Publ
 import type { NodesOptions } from "./nodes.js";
 import { Progress } from "./progress.js";
 import type { PublishBatchResponse__Output } from "./protocol/roomcast/v1/PublishBatchResponse.js";
-import { BATCH_BYTES_MAX, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "./sending.js";
+import { BATCH_BYTES_MAX, IN_DOUBT, mayBeApplied, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "./sending.js";
 import { WaitReporter } from "./waits.js";
 
 /** Lanes that may share a batch. A batch is as slow as its slowest namespace. */
@@ -25,7 +25,8 @@ const BUSY_JOBS = 50;
 
 /**
  * Sends operations in order within each namespace. A namespace has at most one call in progress, and waits for its retries
- * alone. Idempotency keys make the retries of logged events safe.
+ * alone. Idempotency keys make the retries of logged events safe. A node applies no later event of a namespace's batch after
+ * a temporary failure, so the retries keep the order.
  */
 export class Outbox {
   readonly caller: Caller;
@@ -147,8 +148,7 @@ export class Outbox {
   }
 
   private async publish(pool: Pool): Promise<void> {
-    const batch = this.takeBatch(pool), publishes = [...batch.values()].flat().map(({ publish }) => publish);
-    const call: Call<PublishBatchResponse__Output> = ({ api, metadata }, options, done) => api.PublishBatch({ publishes }, metadata, options, done);
+    const batch = this.takeBatch(pool), call = batchCall([...batch.values()].flat());
     const { response, rejection } = await pool.caller.request(call);
     let index = 0;
     for (const [lane, jobs] of batch) {
@@ -185,6 +185,21 @@ export class Outbox {
     if (!lane.rejected(jobs, rejection) || caller.stopped) this.wake(lane);
     else this.pauses.set(lane, setTimeout(() => { this.wake(lane); }, retryPause(RETRY_PAUSE_MS, rejection.retryAfterMs)));
   }
+}
+
+/** A retry states its age, so that a node which may have forgotten its key rejects it instead of repeating the event. */
+function batchCall(jobs: Publish[]): Call<PublishBatchResponse__Output> {
+  return ({ api, metadata }, options, done) => {
+    const now = performance.now();
+    const publishes = jobs.map(({ publish, doubtedAt }) => doubtedAt === undefined ? publish : { ...publish, ageMs: Math.ceil(now - doubtedAt) || 1 });
+    return api.PublishBatch({ publishes }, metadata, options, (failure, response) => {
+      for (const [index, job] of jobs.entries()) {
+        const isInDoubt = failure ? mayBeApplied(failure) : IN_DOUBT.has(response?.outcomes[index]?.error?.code ?? "");
+        if (isInDoubt && job.publish.key && !job.isEssential) job.doubtedAt ??= now;
+      }
+      done(failure, response);
+    });
+  };
 }
 
 function errorOf({ code, message, retryAfterMs }: Rejection): RoomcastError {

@@ -5,6 +5,8 @@ import type { Event } from "./protocol/roomcast/v1/Event.js";
 export const BATCH_BYTES_MAX = 1024 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
+/** After these errors, an operation may have been applied. */
+export const IN_DOUBT = new Set(["unknown_outcome", "timeout"]);
 /** The namespace accepts no operations in this cell. */
 export const FENCED = new Set(["namespace_closed", "namespace_moving"]);
 
@@ -45,6 +47,12 @@ export function flushedNamespace(argument: unknown): string | undefined {
 export function describeFailure({ code, details }: ServiceError): string {
   const cause = /Last error: (.+?)\.?(?: \(\d{4}-.*| Resolution note:.*)?$/s.exec(details)?.[1];
   return cause ? `${status[code]} (${cause.trim()})` : status[code];
+}
+
+/** Whether a failed call may have been applied. Only its text shows that it never had a connection. */
+export function mayBeApplied({ metadata, details }: ServiceError): boolean {
+  const code = metadata.get("roomcast-code")[0]?.toString();
+  return code === undefined ? !/No connection established|Name resolution failed|Waiting for LB pick/.test(details) : IN_DOUBT.has(code);
 }
 
 /** The retry time of a failed call in milliseconds, or 0. */

@@ -59,7 +59,7 @@ test("acknowledgements come from all servers, or from one with `local`", async (
 });
 
 test("an emitter reaches adapter and useRoomcast clients, in one of 3,000 namespaces", async (t) => {
-  const one = await server(t, {}), emitter = new Emitter({ nodes }).of("/tenant-2999");
+  const channel = newChannel(), one = await server(t, { channel }), emitter = new Emitter({ nodes, channel, bridge: true }).of("/tenant-2999");
   for (let i = 0; i < 3000; i++) one.io.of(`/tenant-${i}`);
   await application(t, (io) => { io.of("/tenant-2999"); });
   const sockets = [await visitor(t, one, "/tenant-2999"), await client(t, "/tenant-2999")], got = sockets.map((socket) => heard(socket, "n"));
@@ -75,17 +75,16 @@ test("an emitter reaches adapter and useRoomcast clients, in one of 3,000 namesp
   for (const values of got) assert.deepEqual(values, [...Array(700).keys()]);
 });
 
-test("an emitter makes copies only once an adapter server exists", async (t) => {
-  const channel = newChannel(), emitter = new Emitter({ nodes, channel });
-  for (let i = 0; i < 100; i++) emitter.emit("early");
-  await emitter.flush();
-  const history = await globalThis.fetch(`http://${nodes[0]}/v1/history?namespace=${channel}&room=roomcast:socket:adapter-records`);
-  assert.ok((await history.json()).events.length <= 1);
-  const socket = await visitor(t, await server(t, { channel }));
-  emitter.emit("late");
-  await emitter.close();
-  await until(() => socket.names.length);
-  assert.deepEqual(socket.names, ["late"]);
+test("an emitter reaches only the adapter servers of its own channel, and none without a channel", async (t) => {
+  const channels = [newChannel(), newChannel()], sockets = [];
+  for (const channel of channels) sockets.push(await visitor(t, await server(t, { channel })));
+  for (const channel of [undefined, ...channels]) {
+    const emitter = new Emitter({ nodes, channel });
+    emitter.emit("news", channel);
+    await emitter.close();
+  }
+  await until(() => sockets.every(({ values }) => values.length));
+  assert.deepEqual(sockets.map(({ values }) => values), channels.map((channel) => [channel]));
 });
 
 test("a client that recovers gets emitter, local and large events, unless it was kicked meanwhile", async (t) => {
@@ -141,7 +140,7 @@ test("large events arrive in order, and each event that cannot be sent is report
   for (const value of values) io.emit("n", value);
   await until(() => sockets.every((socket) => socket.values.at(-1) === 2));
   for (const socket of sockets) assert.ok(socket.values.map(String).join() === values.map(String).join());
-  const emitter = new Emitter({ nodes, channel: false, onError: (error) => errors.push(error) });
+  const emitter = new Emitter({ nodes, onError: (error) => errors.push(error) });
   for (const size of [2e6, 9e6, 1]) emitter.emit(`size ${size}`, "x".repeat(size));
   await emitter.close();
   assert.deepEqual(errors.map(({ event }) => event), ["circular", "circular", "size 2000000", "size 9000000"]);
@@ -204,7 +203,7 @@ test("a malformed session id does not block the recovery of other clients", asyn
 for (const malformed of ["\ud800", { toString: 1 }]) {
   test(`the malformed name ${JSON.stringify(malformed)} affects no other event`, async (t) => {
     const channel = newChannel(), one = await server(t, { channel }), errors = [];
-    const emitter = new Emitter({ nodes, channel, onError: (error) => errors.push(error.event) }, "/malformed");
+    const emitter = new Emitter({ nodes, channel, bridge: true, onError: (error) => errors.push(error.event) }, "/malformed");
     await application(t, (io) => { io.of("/malformed"); });
     one.io.of("/malformed").to("nobody").emit(malformed);
     const got = [await visitor(t, one, "/malformed"), await client(t, "/malformed")].map((socket) => heard(socket, "n"));

@@ -7,7 +7,7 @@ import { createServer } from "node:tls";
 import { Emitter } from "../dist/esm/index.js";
 import { Follower } from "../dist/esm/follower.js";
 import { Nodes } from "../dist/esm/nodes.js";
-import { proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
+import { CHANNEL, proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
 import { ownNodes, ROLLBACKS } from "./own_nodes.mjs";
 import { application, freePort, program, sleep, until, warnings } from "./world.mjs";
 
@@ -16,12 +16,12 @@ const RECONNECT = { reconnection: true, reconnectionDelay: 50, reconnectionDelay
 
 /** Publishes an event, and waits until the retention has removed it. */
 async function outlastRetention([node]) {
-  const emitter = new Emitter({ nodes: [node], channel: false }, "/socket.io-adapter");
+  const emitter = new Emitter({ nodes: [node] }, CHANNEL);
   emitter.to("probe").emit("probe", {});
   await emitter.close();
   await until(async () => {
     await sleep(200);
-    const response = await globalThis.fetch(`http://${node}/v1/history?namespace=/socket.io-adapter&room=probe`);
+    const response = await globalThis.fetch(`http://${node}/v1/history?namespace=${CHANNEL}&room=probe`);
     return !(await response.json()).events.length;
   }, 90_000);
 }
@@ -29,7 +29,7 @@ async function outlastRetention([node]) {
 test("300 clients that heard nothing for longer than the retention survive their server", async (t) => {
   // All clients must recover within the retention, also on a busy machine.
   const { nodes } = await ownNodes(1, ["--retention", "30s", "--retention-min", "30s"]), port = await freePort();
-  const killed = await program(t, "keeper.mjs", { PORT: port, ROOMCAST_NODES: nodes.join() });
+  const killed = await program(t, "keeper.mjs", { PORT: port, CHANNEL, ROOMCAST_NODES: nodes.join() });
   const other = await server(t, { nodes }, RECOVERY);
   const sockets = await Promise.all(Array.from({ length: 300 }, () => visitor(t, { port })));
   other.io.emit("hello");
@@ -58,8 +58,27 @@ test("a gap in the log disconnects the clients, and they do not recover", async 
   assert.deepEqual(cut.errors.map(({ code }) => code), ["gap"]);
 });
 
+test("a server that dies with its queue during an outage is a gap, also for a client that is away", async (t) => {
+  const cluster = await ownNodes(1), { nodes } = cluster, port = await freePort(), heartbeatTimeout = 7000;
+  const killed = await program(t, "keeper.mjs", { PORT: port, CHANNEL, ROOMCAST_NODES: nodes.join() });
+  const other = await server(t, { nodes, heartbeatInterval: 200, heartbeatTimeout }, RECOVERY);
+  const [sender, staying, away] = [await visitor(t, { port }), await visitor(t, other), await visitor(t, other)];
+  await until(async () => await other.io.sockets.adapter.serverCount() === 2);
+  other.io.emit("hello");
+  await until(() => staying.names.length && away.names.length);
+  away.io.engine.close();
+  await cluster.kill(0);
+  sender.emit("say", "lost");
+  await sleep(heartbeatTimeout + 1000);
+  killed.kill("SIGKILL");
+  await cluster.start(0);
+  await until(() => staying.disconnected, 60_000);
+  for (const socket of [staying, away]) assert.equal((await recover(t, other, socket)).recovered, false);
+  assert.deepEqual(other.errors.map(({ code }) => code), ["gap"]);
+});
+
 test("hung and killed nodes lose no event and fail no request", async (t) => {
-  const cluster = await ownNodes(3), { nodes, processes } = cluster, emitter = new Emitter({ nodes });
+  const cluster = await ownNodes(3), { nodes, processes } = cluster, emitter = new Emitter({ nodes, channel: CHANNEL });
   const both = [await server(t, { nodes }), await server(t, { nodes })], [{ io, errors }] = both;
   const sockets = [await visitor(t, both[0]), await visitor(t, both[1])], sent = [];
   await until(async () => await io.sockets.adapter.serverCount() === 2);
@@ -83,8 +102,8 @@ test("hung and killed nodes lose no event and fail no request", async (t) => {
 
 for (const [rollback, save, load] of ROLLBACKS) {
   test(`adapter, emitter and useRoomcast continue after ${rollback}, and no client recovers with a gap`, async (t) => {
-    const cluster = await ownNodes(1), { nodes } = cluster, emitter = new Emitter({ nodes });
-    const one = await server(t, { nodes }, RECOVERY), app = await application(t, () => undefined, { nodes }, RECOVERY);
+    const cluster = await ownNodes(1), { nodes } = cluster, emitter = new Emitter({ nodes, channel: CHANNEL, bridge: true });
+    const one = await server(t, { nodes }, RECOVERY), app = await application(t, () => undefined, { nodes, namespaces: ["/"] }, RECOVERY);
     const sockets = [await visitor(t, one, "/", RECONNECT), await visitor(t, cluster, "/", RECONNECT)], away = await visitor(t, one);
     const arrived = (name) => until(() => sockets.every(({ names }) => names.includes(name)));
     const broadcast = (name) => {
@@ -114,10 +133,9 @@ for (const [rollback, save, load] of ROLLBACKS) {
 }
 
 test("the documented scopes suffice, and a rejected event blocks nothing", async (t) => {
-  const [worker, token] = ["a", "b"].map((letter) => letter.repeat(64));
+  const [worker, token] = ["1", "2"].map((digit) => digit.repeat(64));
   const { nodes } = await ownNodes(1, ["--event-bytes-max", "10000"], `worker publish ${worker}\nserver publish,read ${token}\n`);
-  const one = await server(t, { nodes, token }), socket = await visitor(t, one), emitter = new Emitter({ nodes, token: worker });
-  const seen = warnings(t);
+  const one = await server(t, { nodes, token }), socket = await visitor(t, one), emitter = new Emitter({ nodes, channel: CHANNEL, token: worker });
   emitter.emit("worker");
   await emitter.close();
   await until(() => socket.names.length);
@@ -125,11 +143,10 @@ test("the documented scopes suffice, and a rejected event blocks nothing", async
   one.io.sockets.sockets.get(socket.id).emit("next");
   await once(socket, "next");
   assert.deepEqual([socket.names, one.errors.map(({ event }) => event)], [["worker", "next"], ["large", "large"]]);
-  assert.match(seen.join(), /the emitter copies every operation/);
 });
 
-test("an emitter with a token for only its channel reports only the operations that reach no client", async (t) => {
-  const [token, worker, publisher] = ["a", "b", "c"].map((letter) => letter.repeat(64)), channel = "/socket.io-adapter/acme";
+test("a token for only its channel lets an emitter reach only that channel", async (t) => {
+  const [token, worker, publisher] = ["1", "2", "3"].map((digit) => digit.repeat(64)), channel = "/acme-adapter";
   const tokens = `server publish,read,${channel} ${token}\nworker publish,sockets,read,${channel} ${worker}\npublisher publish ${publisher}\n`;
   const { nodes } = await ownNodes(1, [], tokens);
   const failures = async (options) => {
@@ -140,12 +157,12 @@ test("an emitter with a token for only its channel reports only the operations t
     await sleep(0);
     return errors;
   };
-  assert.deepEqual(await failures(), ["forbidden", "forbidden"], "no adapter server exists");
   const socket = await visitor(t, await server(t, { nodes, token, channel }));
   assert.deepEqual(await failures(), []);
   await until(() => socket.names.length);
-  for (const other of [false, "/other"]) assert.deepEqual(await failures({ channel: other }), ["forbidden", "forbidden"]);
-  assert.deepEqual(await failures({ token: publisher }), ["forbidden"], "the join lacks its scope");
+  assert.deepEqual(await failures({ channel: false }), ["forbidden", "forbidden"]);
+  assert.deepEqual(await failures({ channel: "/other" }), ["forbidden", "forbidden"]);
+  assert.deepEqual(await failures({ token: publisher, bridge: true }), ["forbidden"], "the join lacks its scope");
 });
 
 test("the emitter, the adapter and its reader name a certificate error, once each", async (t) => {
@@ -157,7 +174,7 @@ test("the emitter, the adapter and its reader name a certificate error, once eac
     return { nodes: [`https://127.0.0.1:${listener.address().port}`] };
   };
   const options = [await untrusted(), await untrusted(), await untrusted()];
-  const emitter = new Emitter({ ...options[0], channel: false, onError: () => undefined });
+  const emitter = new Emitter({ ...options[0], onError: () => undefined });
   emitter.emit("event");
   await server(t, options[1]);
   const follower = new Follower(new Nodes(options[2]), "/", "", () => undefined);

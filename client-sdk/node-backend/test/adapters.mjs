@@ -9,12 +9,14 @@ import { createAdapter } from "../dist/esm/index.js";
 import { nodes, sleep, until } from "./world.mjs";
 
 export const RECOVERY = { connectionStateRecovery: {} };
+/** The channel of the tests that have a cluster of their own. */
+export const CHANNEL = "/adapter";
 export const newChannel = () => `/adapter-${randomUUID()}`;
 
 /** A server with the adapter, or a plain one if `adapterOptions` is undefined. */
 export async function server(t, adapterOptions, serverOptions = {}) {
   const http = createServer().listen(0, "127.0.0.1"), errors = [];
-  const adapter = adapterOptions && { adapter: createAdapter({ nodes, onError: (error) => errors.push(error), ...adapterOptions }) };
+  const adapter = adapterOptions && { adapter: createAdapter({ nodes, channel: CHANNEL, onError: (error) => errors.push(error), ...adapterOptions }) };
   const io = new Server(http, { ...adapter, ...serverOptions });
   t.after(() => io.close());
   await once(http, "listening");

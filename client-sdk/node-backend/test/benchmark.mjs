@@ -31,7 +31,7 @@ async function serve({ port, nodes }) {
     socket.on("broadcast", (text) => io.to("all").emit("text", text));
     socket.on("loop", (text) => io.sockets.sockets.forEach((other) => other.emit("text", text)));
   });
-  if (nodes) await useRoomcast(io, { nodes }).ready();
+  if (nodes) await useRoomcast(io, { nodes }).start();
   process.on("message", () => process.send(process.cpuUsage())).on("disconnect", () => process.exit()).send("ready");
 }
 

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AdapterEmitter } from "../dist/esm/bridge.js";
-import { createAdapter, Emitter } from "../dist/esm/index.js";
+import { Emitter } from "../dist/esm/index.js";
 import { newChannel, RECOVERY, server, visitor } from "./adapters.mjs";
 import { application, nodes, ports, until } from "./world.mjs";
 
@@ -9,7 +8,7 @@ for (const [namespace, options] of [["/plain", {}], ["/recovering", RECOVERY]]) 
   test(`with \`bridge\`, an adapter server, a backend and an emitter reach all clients once (${namespace})`, async (t) => {
     const channel = newChannel(), adapter = await server(t, { channel, bridge: true }, options);
     const backend = await application(t, (io) => io.of(namespace), { channel, bridge: true }, options);
-    const emitter = new Emitter({ nodes, channel }), senders = [adapter.io, backend, emitter].map((sender) => sender.of(namespace));
+    const emitter = new Emitter({ nodes, channel, bridge: true }), senders = [adapter.io, backend, emitter].map((sender) => sender.of(namespace));
     const clients = [await visitor(t, adapter, namespace), await visitor(t, new URL(ports[0]), namespace)];
     t.after(() => emitter.close());
     await until(() => senders[1].sockets.size);
@@ -30,42 +29,15 @@ for (const [namespace, options] of [["/plain", {}], ["/recovering", RECOVERY]]) 
   });
 }
 
-for (const hasServer of [true, false]) {
-  test(`a bridged event counts towards \`queueBytesMax\` only until it is ${hasServer ? "committed" : "discarded"}`, async (t) => {
-    const channel = newChannel(), emitter = new AdapterEmitter({ nodes, channel });
-    t.after(() => emitter.close());
-    const client = hasServer && await visitor(t, await server(t, { channel }));
-    for (const value of ["first", "second"]) {
-      emitter.emit("news", value);
-      assert.ok(emitter.relay.backlog.bytes > 0);
-      await emitter.flush();
-      assert.equal(emitter.relay.backlog.bytes, 0);
-      if (client) await until(() => client.values.includes(value));
-    }
-  });
-}
-
-const REDIS_OPTIONS = [
-  ["key"], ["channelPrefix"], ["streamName"], ["streamName", { channelPrefix: "shared" }], ["key", { channel: "" }], ["key", { channel: null }],
-];
-for (const [option, others = {}] of REDIS_OPTIONS) {
-  test(`the Redis option \`${option}\` still keeps applications apart beside ${JSON.stringify(others)}`, async (t) => {
-    const names = [newChannel(), newChannel()], clients = [];
-    for (const name of names) clients.push(await visitor(t, await server(t, { ...others, [option]: name })));
-    for (const [index, name] of names.entries()) {
-      const emitter = new AdapterEmitter({ nodes, [option]: name });
-      emitter.emit("news", index);
-      await emitter.close();
-      await until(() => clients[index].values.includes(index));
-    }
-    assert.deepEqual(clients.map(({ values }) => values), [[0], [1]]);
-  });
-}
-
-test("Redis options in a trailing argument still select the channel", async (t) => {
-  const key = newChannel(), emitter = new AdapterEmitter({ nodes, key });
-  const client = await visitor(t, await server(t, undefined, { adapter: createAdapter({ nodes }, { key }) }));
-  emitter.emit("news", 1);
-  await emitter.close();
-  await until(() => client.values.includes(1));
+test("a bridged event counts towards `queueBytesMax` only until it is committed", async (t) => {
+  const channel = newChannel(), emitter = new Emitter({ nodes, channel });
+  t.after(() => emitter.close());
+  const client = await visitor(t, await server(t, { channel }));
+  for (const value of ["first", "second"]) {
+    emitter.emit("news", value);
+    assert.ok(emitter.relay.backlog.bytes > 0);
+    await emitter.flush();
+    assert.equal(emitter.relay.backlog.bytes, 0);
+    await until(() => client.values.includes(value));
+  }
 });

@@ -94,7 +94,7 @@ for (const server of [{}, { connectionStateRecovery: {} }]) {
 }
 
 test("a client that does not read gets everything before its disconnect", async (t) => {
-  const { nodes, clients } = await ownNodes(1), io = await application(t, () => undefined, { nodes });
+  const { nodes, clients } = await ownNodes(1), io = await application(t, () => undefined, { nodes, namespaces: ["/"] });
   const client = await visitor(t, at(clients[0])), socket = io.sockets.sockets.get(client.id), { ws } = client.io.engine.transport;
   ws.pause();
   for (const index of range(20)) (index % 2 ? io : socket).emit("part", index, Buffer.alloc(index % 2 ? 1000 : 1_200_000));
@@ -151,10 +151,10 @@ for (const [rollback, save, load] of ROLLBACKS) {
 
 test("a new process does not list the sockets of a node that died before its start", async (t) => {
   const { nodes, clients, kill } = await ownNodes(3), options = { nodes: [nodes[1]] };
-  await application(t, () => undefined, options);
+  await application(t, () => undefined, { ...options, namespaces: ["/"] });
   const [, survivor] = await Promise.all([0, 2].map((index) => visitor(t, at(clients[index]))));
   await kill(0);
-  const io = await application(t, () => undefined, options);
+  const io = await application(t, () => undefined, { ...options, namespaces: ["/"] });
   await sleep(1700);
   assert.deepEqual((await io.fetchSockets()).map(({ id }) => id), [survivor.id]);
 });
@@ -168,21 +168,21 @@ test("a middleware that exceeds the call timeout is reported", async (t) => {
 });
 
 test("an application with a token for only its namespace leaves the main namespace to the nodes, also while it starts", async (t) => {
-  const token = "a".repeat(64), errors = [];
+  const token = "1".repeat(64), errors = [];
   const { nodes, port } = await ownNodes(1, ["--backend-policies", "/chat=wait"], `chat backend,read,/chat ${token}\n`);
   const io = new Server(), roomcast = useRoomcast(io, { nodes, token, onError: (error) => errors.push(error) });
   t.after(() => io.close());
   await sleep(200);
   io.of("/chat").on("connection", () => undefined);
+  await roomcast.start();
   await visitor(t, { port }, "/chat");
-  await roomcast.ready();
   assert.equal((await (await visitor(t, { port })).timeout(5000).emitWithAck("join", "news")).ok, true);
   assert.deepEqual(errors, []);
 });
 
 for (const declared of ["/chat", /^\/ch\w+$/]) {
   test(`processes with only ${declared} notify each other of a dead node`, async (t) => {
-    const token = "a".repeat(64), steps = [], cluster = await ownNodes(3, [], `chat backend,read,/ch* ${token}\n`);
+    const token = "1".repeat(64), steps = [], cluster = await ownNodes(3, [], `chat backend,read,/ch* ${token}\n`);
     const start = (onDisconnect) => application(t, (io) => io.of(declared).on("connection", (socket) => {
       socket.on("disconnect", onDisconnect);
     }), { nodes: cluster.nodes.slice(1), token });
@@ -198,9 +198,9 @@ for (const declared of ["/chat", /^\/ch\w+$/]) {
 }
 
 test("a namespace that the token does not allow leaves the other namespaces served", { timeout: 30_000 }, async (t) => {
-  const token = "a".repeat(64), { nodes, clients } = await ownNodes(1, [], `limited backend,read,/b,/late ${token}\n`);
+  const token = "1".repeat(64), { nodes, clients } = await ownNodes(1, [], `limited backend,read,/b,/late ${token}\n`);
   const start = (...names) => {
-    const io = new Server(), errors = [], { ready } = useRoomcast(io, { nodes, token, onError: ({ message }) => errors.push(message) });
+    const io = new Server(), errors = [], { start: ready } = useRoomcast(io, { nodes, token, onError: ({ message }) => errors.push(message) });
     t.after(() => io.close());
     for (const name of names) io.of(name).on("connection", () => undefined);
     return { io, ready, rejected: () => errors.flatMap((text) => /"(.*)" is not served/.exec(text)?.[1] ?? []) };

@@ -84,7 +84,7 @@ test("an asynchronous disconnect listener can still emit", async (t) => {
 });
 
 test("asynchronous listeners are listed, removed and called as usual", async (t) => {
-  const io = await application(t, () => undefined), user = await client(t), socket = io.sockets.sockets.get(user.id), calls = [];
+  const io = await application(t, () => undefined, { namespaces: ["/"] }), user = await client(t), socket = io.sockets.sockets.get(user.id), calls = [];
   async function listener(value) {
     calls.push([this.id, value]);
   }
@@ -115,7 +115,7 @@ test("a client in a middleware waits for the next process", async (t) => {
   await Promise.all([first.close(), sleep(300).then(() => admit())]);
   await sleep(300);
   assert.equal(user.connected, false);
-  await application(t, () => undefined);
+  await application(t, () => undefined, { namespaces: ["/"] });
   await until(() => user.connected);
 });
 

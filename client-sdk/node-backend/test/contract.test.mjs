@@ -123,7 +123,7 @@ describe("in namespaces of their own", { concurrency: true }, () => {
     const http = createServer(), taken = createServer(), served = [];
     const start = (name, path) => application(t, (io) => {
       io.attach(http, { path }).of(path).on("connection", () => served.push(name));
-    }, { waitForListen: true });
+    });
     const old = await start("old", "/shared-a");
     await start("other", "/shared-b");
     await listen(taken.unref());
@@ -141,7 +141,7 @@ describe("in namespaces of their own", { concurrency: true }, () => {
   test("a proxied client cannot hold a closed HTTP server open", async (t) => {
     const http = createServer(), agent = new Agent({ keepAlive: true, maxSockets: 1 });
     t.after(() => agent.destroy());
-    await application(t, (io) => listen(io.attach(http).httpServer), { clients: ports[0] });
+    await application(t, (io) => listen(io.attach(http).httpServer), { clients: ports[0], namespaces: ["/"] });
     const url = `http://127.0.0.1:${http.address().port}/socket.io/?EIO=4&transport=polling`;
     let isClosed = false;
     // The connection is busy when the server closes, and it carries a handshake afterwards.
@@ -185,7 +185,7 @@ describe("in namespaces of their own", { concurrency: true }, () => {
   });
 
   test("fetchSockets leaves a hung node while the stream is healthy", async (t) => {
-    const balancer = await proxy(() => nodes[0]), io = await application(t, () => undefined, { nodes: [balancer.address] });
+    const balancer = await proxy(() => nodes[0]), io = await application(t, () => undefined, { nodes: [balancer.address], namespaces: ["/"] });
     balancer.silentConnects = 1;
     let sockets;
     void io.of("/empty").fetchSockets().then((found) => { sockets = found; });
@@ -217,7 +217,7 @@ describe("in namespaces of their own", { concurrency: true }, () => {
       const users = [stranger(t, namespace), connect(`http://127.0.0.1:${http.address().port}${namespace}`, { transports: ["websocket"] })];
       t.after(() => users[1].disconnect());
       await until(() => users.every(({ connected }) => connected));
-      const emitter = new Emitter(options[2]), lines = users.map((user) => heard(user, "line"));
+      const emitter = new Emitter({ ...options[2], bridge: true }), lines = users.map((user) => heard(user, "line"));
       const everyPartReachesBoth = async () => {
         for (const [index, part] of [adapter, backend, emitter].entries()) part.of(namespace).emit("line", index);
         await until(() => lines.every(({ length }) => length >= 3));

@@ -19,5 +19,5 @@ io.of("/count").on("connection", (socket) => {
 });
 if (process.env.WITH_MAIN) io.on("connection", () => undefined);
 process.on("SIGTERM", () => io.close());
-await roomcast.ready();
+await roomcast.start();
 console.log("serves");

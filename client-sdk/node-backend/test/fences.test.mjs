@@ -25,14 +25,14 @@ for (const [route, code] of [["close-namespaces", "namespace_closed"], ["begin-s
     assert.deepEqual(errors.splice(0), [code, code]);
     assert.deepEqual(await io.of(fenced).fetchSockets(), []);
 
-    const emitter = new Emitter({ nodes, channel, onError }, fenced);
+    const emitter = new Emitter({ nodes, channel, bridge: true, onError }, fenced);
     emitter.emit("n", "lost");
     emitter.socketsJoin("room");
     await emitter.flush();
     emitter.of(other).emit("n", "worker");
     await emitter.close();
     await until(() => received.length === 2);
-    assert.deepEqual(errors, [code, code]);
+    assert.deepEqual(errors, Array(5).fill(code), "two operations, and three copies in the fenced channel");
   });
 }
 
@@ -62,7 +62,7 @@ test("an arriving namespace is reported and delays no other namespace", async (t
     ack();
   })), { nodes, onError: () => undefined });
   io.of("/arriving").emit("n", "first");
-  const user = await visitor(t, cluster, "/other"), emitter = new Emitter({ nodes, channel: false, onError: () => undefined });
+  const user = await visitor(t, cluster, "/other"), emitter = new Emitter({ nodes, onError: () => undefined });
   t.after(() => emitter.outbox.stop());
   const numbers = Array.from({ length: 50 }, (_, n) => n);
   for (const n of numbers) await user.timeout(20_000).emitWithAck("work", n);
@@ -87,7 +87,7 @@ test("a full namespace is reported, and delays neither another namespace nor its
     else if (rooms > 1) [rooms, acceptedAt] = [1, Date.now()];
     else return true;
   }, 200_000);
-  const emitter = new Emitter({ nodes, channel: false, onError: ({ code, event }) => errors.push([code, event]) });
+  const emitter = new Emitter({ nodes, onError: ({ code, event }) => errors.push([code, event]) });
   t.after(() => emitter.outbox.stop());
   // This event needs more memory than the smallest ones, so it does not fit if a few bytes become free.
   emitter.of("/full").to(Array.from({ length: 900 }, (_, index) => `new:${index}`)).emit("waits");

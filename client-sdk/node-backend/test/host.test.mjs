@@ -13,7 +13,7 @@ import { Adapter } from "socket.io-adapter";
 import { createAdapter, Emitter, useRoomcast } from "../dist/esm/index.js";
 import { checkRuntime, engineSocketOf, guardsOf, isBuiltIn } from "../dist/esm/internals.js";
 
-const options = { nodes: ["127.0.0.1:1"], onError: () => undefined };
+const options = { nodes: ["127.0.0.1:1"], channel: "/host", onError: () => undefined };
 const PARTS = { useRoomcast: (io) => useRoomcast(io, options), createAdapter: (io) => io.adapter(createAdapter(options)) };
 const BOTH = Object.keys(PARTS), BACKEND = ["useRoomcast"], ADAPTER = ["createAdapter"];
 
@@ -127,7 +127,7 @@ test("this runtime has every feature, and a missing one is named", async (t) => 
   assert.match(messages.join(), /Node\.js [\d.]+ lacks the private member `Timeout\._repeat`.*lacks asynchronous stack traces/);
 });
 
-test("creating the package's objects changes nothing in the process", async () => {
+test("creating the package's objects changes nothing in the process, except the method that sees `to([])`", async () => {
   const { stdout } = await promisify(execFile)(process.execPath, [fileURLToPath(new URL("untouched.mjs", import.meta.url))]);
-  assert.deepEqual(JSON.parse(stdout), []);
+  assert.deepEqual(JSON.parse(stdout), ["BroadcastOperator.prototype.to"]);
 });

@@ -21,7 +21,7 @@ test("thousands of namespaces are served, at the start and later", async (t) => 
 });
 
 test("what cannot be done is reported, and blocks nothing", async (t) => {
-  const errors = [], io = await application(t, () => undefined, { onError: (error) => errors.push(error) });
+  const errors = [], io = await application(t, () => undefined, { namespaces: ["/"], onError: (error) => errors.push(error) });
   const one = await client(t, "/", ONCE), got = heard(one, "after"), socket = io.sockets.sockets.get(one.id);
   io.emit("large", "x".repeat(1_000_000));
   socket.join("\ud800");
@@ -48,7 +48,7 @@ test("middlewares, namespaces and listeners from before the call stay in effect"
     next();
   });
   io.of(/^\/before-\d$/).use((_, next) => next(new Error("not you")));
-  await useRoomcast(io, { nodes }).ready();
+  await useRoomcast(io, { nodes }).start();
   const one = await client(t, "/", ONCE);
   assert.deepEqual(seen, ["engine", one.id, "early"]);
   io.to("early").emit("news");
@@ -60,12 +60,12 @@ test("middlewares, namespaces and listeners from before the call stay in effect"
 
 test("options that keep clients out are enforced, and the others are named", async (t) => {
   const warnings = heard(process, "warning"), handled = [];
-  await application(t, (io) => io.on("connection", (socket) => socket.onAny((name) => handled.push(name))), { adapt: true },
-    { cors: { origin: "https://ours.example" }, maxHttpBufferSize: 100, pingTimeout: 5 });
-  for (const name of ["`pingTimeout`", "`adapt`", "`cors`"]) assert.ok(warnings.some(({ message }) => message.includes(name)), name);
+  await application(t, (io) => io.on("connection", (socket) => socket.onAny((name) => handled.push(name))), {},
+    { cors: { origin: "http://localhost:8001" }, maxHttpBufferSize: 100, pingTimeout: 5 });
+  for (const name of ["`pingTimeout`", "`cors`"]) assert.ok(warnings.some(({ message }) => message.includes(name)), name);
   const from = (origin) => client(t, "/", { transports: ["polling"], reconnection: false, extraHeaders: { origin } });
-  await assert.rejects(from("https://other.example"), /Origin not allowed/);
-  const one = await from("https://ours.example");
+  await assert.rejects(from("http://localhost:8002"), /Origin not allowed/);
+  const one = await from("http://localhost:8001");
   await once(one.emit("small").emit("large", "x".repeat(101)), "disconnect");
   assert.deepEqual(handled, ["small"]);
 });

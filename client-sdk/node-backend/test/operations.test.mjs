@@ -157,7 +157,7 @@ test("an operation in a closed namespace fails without delaying later ones", asy
 for (const code of ["rejected", "namespace_closed", "closed"]) {
   test(`after a lost response, ${code} does not claim that the event was not sent`, async (t) => {
     const error = await new Promise((onError) => {
-      const emitter = new Emitter({ nodes: ["127.0.0.1:1"], channel: false, onError }), { caller } = emitter.outbox;
+      const emitter = new Emitter({ nodes: ["127.0.0.1:1"], onError }), { caller } = emitter.outbox;
       const failure = (code) => [{ code, details: "", metadata: new Metadata() }];
       const last = code === "rejected" ? failure(status.PERMISSION_DENIED) : [null, { outcomes: [{ error: { code, message: "" } }] }];
       const responses = [failure(status.UNAVAILABLE), last];

@@ -11,10 +11,15 @@ const FULL = { code: "overloaded", reason: "memory_full", message: "no memory", 
 const BUSY = { code: "overloaded", message: "busy", retryAfterMs: 1000 };
 const ARRIVING = { code: "unavailable", message: "the namespace is moving to this cell" };
 const HANGS = {};
+/** The event is applied, but the node does not learn that. */
+const UNCONFIRMED = { code: "unknown_outcome", message: "no response" };
 
-/** Replaces the clock, the timers, the warnings and the nodes. `states` has the response for each namespace that fails. */
+/**
+ * Replaces the clock, the timers, the warnings and the nodes. `states` has the response for each namespace that fails,
+ * and `fates` for the next events.
+ */
 function world(t) {
-  const self = { now: 0, timers: new Set(), states: new Map(), applied: [], batches: [], warnings: [], errors: [] };
+  const self = { now: 0, timers: new Set(), states: new Map(), fates: [], keys: new Map(), applied: [], batches: [], warnings: [], errors: [] };
   const schedule = (repeats) => (callback, ms, ...args) => {
     const timer = { run: () => callback(...args), at: self.now + ms, every: repeats && ms, ref: () => timer, unref: () => timer };
     timer.refresh = () => self.timers.add(Object.assign(timer, { at: self.now + ms })) && timer;
@@ -29,12 +34,16 @@ function world(t) {
   const PublishBatch = ({ publishes }, ...args) => {
     self.batches.push(publishes);
     if (self.gate === publishes[0].namespace) return args.at(-1)(failure(BUSY));
-    const outcomes = publishes.map(({ namespace, event }) => (
-      self.states.has(namespace) ? { error: self.states.get(namespace) } : { published: { offset: String(self.applied.push([namespace, event.name])) } }));
+    const stopped = new Map();
+    const outcomes = publishes.map(({ namespace, event, key }) => {
+      const error = self.states.get(namespace) ?? stopped.get(namespace) ?? self.fates.shift();
+      if (error) stopped.set(namespace, error === UNCONFIRMED ? ARRIVING : error);
+      if ((!error || error === UNCONFIRMED) && !self.keys.has(key)) self.keys.set(key, self.applied.push([namespace, event.name]));
+      return error ? { error } : { published: { offset: String(self.keys.get(key)) } };
+    });
     if (!outcomes.some(({ error }) => error === HANGS)) args.at(-1)(null, { outcomes });
   };
   const api = { PublishBatch, SocketsJoin: operation("join"), SocketsLeave: operation("leave"), DisconnectSockets: operation("disconnect") };
-  api.History = (...args) => args.at(-1)(null, { events: [{}], more: true });
   // `t.mock` would record every call.
   const replace = (object, members) => {
     const originals = Object.fromEntries(Object.keys(members).map((name) => [name, object[name]]));
@@ -48,7 +57,7 @@ function world(t) {
   replace(process, { emitWarning: (warning) => self.warnings.push(warning.message ?? warning) });
   replace(Nodes.prototype, { dial: () => ({ close() {}, api }) });
   return Object.assign(self, {
-    emitter: (options) => new Emitter({ nodes: ["127.0.0.1:1"], channel: false, onError: (error) => self.errors.push(error), ...options }),
+    emitter: (options) => new Emitter({ nodes: ["127.0.0.1:1"], onError: (error) => self.errors.push(error), ...options }),
     of: (namespace) => self.applied.filter(([name]) => name === namespace).map(([, what]) => what),
     async pass(ms = 0) {
       for (const end = self.now + ms; ;) {
@@ -99,6 +108,27 @@ test("in random programs, a healthy namespace never waits, and every namespace k
     const isKept = (name) => name !== "join" && !w.errors.some(({ event }) => event === name);
     for (const [name, all] of Object.entries(sent)) assert.deepEqual(w.of(name).filter(isKept), all.filter(isKept));
   }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 200) });
+});
+
+test("wherever a node stops a batch, each event arrives once and in order", async (t) => {
+  const w = world(t), sent = Array.from({ length: 12 }, (_, index) => String(index));
+  await fc.assert(fc.asyncProperty(fc.array(fc.constantFrom(undefined, BUSY, FULL, UNCONFIRMED), { maxLength: 20, size: "max" }), async (fates) => {
+    const emitter = w.emitter();
+    w.applied.length = w.errors.length = 0;
+    w.fates = [...fates];
+    for (const name of sent) emitter.emit(name);
+    await w.pass(150_000);
+    await emitter.close();
+    assert.deepEqual([w.of("/"), w.errors], [sent, []]);
+  }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 100) });
+});
+
+test("a retry states the time since its first attempt that may have been applied", async (t) => {
+  const w = world(t), emitter = w.emitter();
+  w.fates = [ARRIVING, UNCONFIRMED, ARRIVING, UNCONFIRMED];
+  emitter.emit("event");
+  await w.pass(1000);
+  assert.deepEqual([w.batches.map(([{ ageMs }]) => ageMs), w.of("/")], [[undefined, undefined, 200, 400, 600], ["event"]]);
 });
 
 test("10,000 namespaces share batches and warnings, and leave nothing behind", async (t) => {
@@ -184,7 +214,7 @@ test("events wait for a full namespace, unless a disconnect follows them", async
 });
 
 test("a full channel limits only the copies for adapter servers", async (t) => {
-  const w = world(t), emitter = w.emitter({ channel: "/channel", queueBytesMax: 10_000 });
+  const w = world(t), emitter = w.emitter({ channel: "/channel", bridge: true, queueBytesMax: 10_000 });
   w.states.set("/channel", FULL);
   for (let i = 0; i < 100; i++) {
     emitter.emit("event", "x".repeat(1000));
@@ -196,7 +226,7 @@ test("a full channel limits only the copies for adapter servers", async (t) => {
 
 for (const [name, state] of [["full", FULL], ["overloaded", BUSY]]) {
   test(`a namespace's flush does not wait for a channel that is ${name}, but close does`, async (t) => {
-    const w = world(t), emitter = w.emitter({ channel: "/channel" }), ended = [];
+    const w = world(t), emitter = w.emitter({ channel: "/channel", bridge: true }), ended = [];
     w.states.set("/channel", state);
     emitter.of("/quiet").emit("event");
     emitter.flush("/quiet").then(() => ended.push("flush"));
@@ -210,7 +240,7 @@ for (const [name, state] of [["full", FULL], ["overloaded", BUSY]]) {
 }
 
 test("a namespace's flush waits for its copies during another temporary failure", async (t) => {
-  const w = world(t), emitter = w.emitter({ channel: "/channel" });
+  const w = world(t), emitter = w.emitter({ channel: "/channel", bridge: true });
   let copies;
   w.states.set("/channel", ARRIVING);
   emitter.of("/quiet").emit("event");
@@ -218,8 +248,7 @@ test("a namespace's flush waits for its copies during another temporary failure"
   await w.pass(1000);
   w.states.clear();
   await w.pass(1000);
-  // The first record belongs to the check for adapter servers.
-  assert.equal(copies, 2);
+  assert.equal(copies, 1);
 });
 
 test("without onError, a flood of failures is summarised", async (t) => {

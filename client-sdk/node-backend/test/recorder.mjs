@@ -17,5 +17,5 @@ io.on("connection", async (socket) => {
   socket.on("number", record);
 });
 process.on("SIGTERM", () => io.close());
-await roomcast.ready();
+await roomcast.start();
 console.log("ready");

@@ -65,7 +65,7 @@ test("the events of a client that leaves at once are handled", async (t) => {
   await until(() => handled.length === 10);
 });
 
-const isOurs = (request) => request.headers.origin === "https://ours.example";
+const isOurs = (request) => request.headers.origin === "http://localhost:8001";
 const allowRequest = (request, decide) => decide("foreign origin", isOurs(request));
 const guards = {
   "allowRequest": [() => new Server({ allowRequest })],
@@ -83,10 +83,10 @@ Object.entries(guards).forEach(([name, [create, after, reason = "foreign origin"
     t.after(() => io.close());
     after?.(io);
     io.of(namespace).on("connection", () => undefined);
-    await roomcast.ready();
+    await roomcast.start();
     const from = (origin) => outcome(stranger(t, namespace, { extraHeaders: { origin } }));
-    assert.equal(await from("https://other.example"), reason);
-    assert.equal(await from("https://ours.example"), "connected");
+    assert.equal(await from("http://localhost:8002"), reason);
+    assert.equal(await from("http://localhost:8001"), "connected");
   });
 });
 
@@ -117,6 +117,40 @@ for (const [name, [demote, expected]] of Object.entries(demotions)) {
     one.io.engine.close();
     await until(() => seen.length === 2);
     assert.deepEqual([seen[1].recovered, seen[1].data], [true, expected]);
+  });
+}
+
+/** An application whose users each get the events of their own room. */
+async function withUsers(t, namespace, options) {
+  const io = await application(t, (io) => io.of(namespace).use((socket, next) => {
+    socket.data.user = socket.handshake.auth.user;
+    next();
+  }).on("connection", (socket) => {
+    socket.join(`user:${socket.data.user}`);
+    socket.emit("joined");
+  }), { identity: (socket) => socket.data.user, ...options }, { connectionStateRecovery: {} });
+  return io.of(namespace);
+}
+
+for (const [index, credentialsOf] of [({ auth }) => auth, ({ _pid, _lastOffset }) => ({ pid: _pid, offset: _lastOffset })].entries()) {
+  test(`with \`identity\`, ${index ? "a session's ID" : "a subscriber's name"} resumes only for its own user`, async (t) => {
+    const namespace = `/identity-${index}`, nsp = await withUsers(t, namespace);
+    const signIn = async (auth) => {
+      const socket = stranger(t, namespace, { auth, reconnection: false }), got = names(socket);
+      await until(() => got.includes("joined"));
+      return [socket, got];
+    };
+    const [ann] = await signIn({ user: "ann", ...!index && { subscriber: "phone", ack: "manual" } }), credentials = credentialsOf(ann);
+    ann.io.engine.close();
+    await until(() => !nsp.sockets.size);
+    nsp.to("user:ann").emit("private");
+    const [, bobGot] = await signIn({ ...credentials, user: "bob" });
+    nsp.to("user:ann").emit("private");
+    nsp.emit("last");
+    await until(() => bobGot.includes("last"));
+    assert.deepEqual(bobGot, ["joined", "last"]);
+    const [, annGot] = await signIn({ ...credentials, user: "ann" });
+    await until(() => annGot.filter((name) => name === "private").length === 2);
   });
 }
 
@@ -236,11 +270,12 @@ for (const [name, setUp] of [
   ["has an observer", withChat((io) => io.prependOnceListener("connect", ignore))],
   ["reads sockets", withChat((io) => Promise.all([io.fetchSockets(), io.allSockets(), io.local.fetchSockets()]))],
   ["reads sockets before it has /chat", (io) => io.fetchSockets().then(() => io.of("/chat"))],
+  ["broadcasts", withChat((io) => [io.emit("event"), io.to("room").emit("event"), io.timeout(100).emit("event", ignore)])],
   ["broadcasts locally", withChat((io) => [io.local.emit("event"), io.local.timeout(100).emit("event", ignore)])],
   ["changes sockets", withChat((io) => [io.socketsJoin("room"), io.socketsLeave("room"), io.in("room").disconnectSockets()])],
   ["emits to other processes", withChat((io) => io.serverSideEmit("event"))],
   ["has only /chat", (io) => io.on("new_namespace", ignore).server.of("/chat")],
-  ["gains /chat after its start", (io, roomcast) => roomcast.ready().then(() => io.of("/chat"))],
+  ["gains /chat after its start", (io, roomcast) => roomcast.start().then(() => io.of("/chat"))],
 ]) {
   test(`an application that ${name} does not bypass the middlewares of another application's main namespace`, async (t) => {
     await application(t, lock);
@@ -255,7 +290,7 @@ test("an Admin UI that precedes useRoomcast does not bypass the middlewares of a
   const io = new Server();
   instrument(io);
   t.after(() => io.close());
-  await useRoomcast(io, { nodes }).ready();
+  await useRoomcast(io, { nodes }).start();
   assert.deepEqual(new Set(await twelve(t, "/")), new Set(["unauthorized"]));
 });
 
@@ -270,14 +305,12 @@ test("an application reaches the sockets and processes of a main namespace that 
   await until(() => socket.disconnected);
 });
 
-test("a broadcast that opens the main namespace of an application with other namespaces warns once", async (t) => {
-  const seen = warnings(t), count = () => seen.filter((text) => text.includes("a broadcast")).length, emit = (io) => io.emit("event");
-  await application(t, emit);
-  await application(t, withChat(emit), { namespaces: ["/"] });
-  await application(t, withChat((io) => [emit(io), lock(io)]));
-  assert.equal(count(), 0);
-  await application(t, withChat((io) => [emit(io), emit(io)]));
-  assert.equal(count(), 1);
+test("an application without namespaces can broadcast, and gets no client", async (t) => {
+  await application(t, (io) => io.use((socket, next) => next(socket.handshake.auth.isUser ? undefined : new Error("unauthorized"))));
+  const got = names(await client(t, "/", { auth: { isUser: true } }));
+  await application(t, (io) => io.emit("news"), { namespaces: [] });
+  await until(() => got.length);
+  assert.deepEqual(new Set(await twelve(t, "/")), new Set(["unauthorized"]));
 });
 
 test("an application that claims every namespace warns, and makes the clients of the main namespace retry", async (t) => {
@@ -288,17 +321,10 @@ test("an application that claims every namespace warns, and makes the clients of
   assert.deepEqual([await result, io.sockets.sockets.size], ["unauthorized", 0]);
 });
 
-test("the clients of an unused main namespace leave after the application has gained another namespace", async (t) => {
-  const io = await application(t, ignore), socket = await client(t);
-  await until(() => io.sockets.sockets.size);
-  io.of("/chat");
-  await until(() => socket.disconnected);
-});
-
 test("the main namespace is served from its first use, or on request", async (t) => {
   const uses = [
     (io) => io.use((_, next) => next()), (io) => io.on("connection", ignore), (io) => io.of("/", ignore), (io) => io.sockets.once("connect", ignore),
-    (io) => io.on("from another process", ignore), (io) => io.to("room").emit("event"), (io) => io.timeout(100).emit("event", ignore),
+    (io) => io.on("from another process", ignore),
   ];
   for (const [use, options] of [...uses.map((use) => [use]), [ignore, { namespaces: ["/"] }]]) {
     const io = await application(t, (io) => io.of("/chat"), options);

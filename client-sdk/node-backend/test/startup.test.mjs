@@ -1,11 +1,11 @@
-// When a server gets its first clients. The tests control the interval timers, so no limit expires unless a test says so.
+// When a server gets its first clients.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { Server } from "socket.io";
 import { useRoomcast } from "../dist/esm/index.js";
-import { application, client, heard, nodes, program, sleep, stranger, until } from "./world.mjs";
+import { application, client, heard, nodes, program, sleep, stranger, until, warnings } from "./world.mjs";
 
 const USER = { auth: { password: "right" } };
 const authenticate = (socket, next) => next(socket.handshake.auth.password === "right" ? undefined : new Error("unauthorized"));
@@ -13,12 +13,10 @@ const serve = (socket) => socket.on("who", (ack) => ack("new"));
 const listen = (http) => once(http.listen(0, "127.0.0.1"), "listening");
 
 function starting(t, http, options = {}) {
-  t.mock.timers.enable({ apis: ["setInterval"] });
-  const io = new Server(http), roomcast = useRoomcast(io, { nodes, ...options });
+  const io = new Server(http), roomcast = useRoomcast(io, { nodes, namespaces: ["/"], ...options });
   t.after(() => io.close());
   return {
     io, roomcast,
-    pass(seconds) { for (let step = 0; step < 10 * seconds; step++) t.mock.timers.tick(100); },
     /** Gives the waiting clients a chance to arrive. Broadcasts must already work. */
     async staysEmpty() {
       io.emit("starting");
@@ -41,15 +39,13 @@ function visitors(t, namespace = "/") {
 
 for (const isAttached of [true, false]) {
   test(`clients wait for listen() of a server that is attached ${isAttached ? "first" : "later"}`, async (t) => {
-    const http = createServer(), { io, roomcast, pass, staysEmpty } = starting(t, isAttached ? http : undefined);
+    const http = createServer(), { io, roomcast, staysEmpty } = starting(t, isAttached ? http : undefined);
     const checks = [visitors(t), visitors(t, "/late-1")];
-    if (isAttached) await roomcast.ready();
-    pass(29);
+    await roomcast.ready();
     await staysEmpty();
     if (!isAttached) io.attach(http);
     const namespaces = [io, io.of(/^\/late-\d$/)];
     for (const namespace of namespaces) namespace.on("connection", serve);
-    pass(9);
     await staysEmpty();
     for (const namespace of namespaces) namespace.use(authenticate);
     await listen(http);
@@ -57,31 +53,28 @@ for (const isAttached of [true, false]) {
   });
 }
 
-test("waitForListen has no time limit", async (t) => {
-  const { io, roomcast, pass, staysEmpty } = starting(t, undefined, { waitForListen: true }), check = visitors(t), http = createServer();
-  io.on("connection", serve);
-  await roomcast.ready();
-  pass(600);
-  await staysEmpty();
-  await listen(http);
-  io.attach(http).use(authenticate);
-  await check();
-});
-
-for (const [name, http, hasHandler, seconds, options] of [
-  ["a handler", undefined, true, 0],
-  ["nothing", undefined, false, 30],
-  ["an HTTP server and a handler", createServer(), true, 10],
-  ["only an HTTP server", createServer(), false, 30],
-  ["waitForListen: false", createServer(), false, 0, { waitForListen: false }],
-]) {
-  test(`a server with ${name} serves although it never listens`, async (t) => {
-    const { io, pass } = starting(t, http, options), socket = stranger(t);
-    if (hasHandler) io.on("connection", serve);
-    pass(seconds);
-    await until(() => socket.connected);
+for (const [name, http] of [["no HTTP server"], ["an HTTP server that does not listen", createServer()]]) {
+  test(`a server with ${name} warns, and serves only after start()`, async (t) => {
+    const seen = warnings(t), { io, roomcast, staysEmpty } = starting(t, http), check = visitors(t);
+    io.on("connection", serve);
+    await roomcast.ready();
+    await until(() => seen.some((text) => text.includes("has not started")));
+    await staysEmpty();
+    io.use(authenticate);
+    await roomcast.start();
+    await check();
   });
 }
+
+test("a started server that broadcasts on a main namespace that it does not serve warns, unless it lists its namespaces", async (t) => {
+  const seen = warnings(t), count = () => seen.filter((text) => text.includes('does not serve "/"')).length;
+  for (const [namespaces, expected] of [[[], 0], [undefined, 1]]) {
+    const io = await application(t, (io) => io.of("/chat"), { namespaces });
+    io.emit("event");
+    await io.fetchSockets();
+    assert.equal(count(), expected);
+  }
+});
 
 test("a server that listens already serves at once", async (t) => {
   const http = createServer();
@@ -91,10 +84,9 @@ test("a server that listens already serves at once", async (t) => {
 });
 
 test("a server that is closed before it listens gets clients only after another attach and listen", async (t) => {
-  const [first, second] = [createServer(), createServer()], { io, pass, staysEmpty } = starting(t, first), check = visitors(t);
+  const [first, second] = [createServer(), createServer()], { io, staysEmpty } = starting(t, first), check = visitors(t);
   await io.close();
   assert.equal(first.listenerCount("listening"), new Server(createServer()).httpServer.listenerCount("listening"));
-  pass(60);
   await io.attach(second);
   await staysEmpty();
   io.use(authenticate).on("connection", serve);
@@ -114,21 +106,8 @@ test("the clients of a crashed process are not adopted before listen()", async (
   await until(() => io.sockets.sockets.has(id));
 });
 
-// Nodes below feature level 5 cannot do these two.
+// Nodes below feature level 5 cannot do this.
 if (!process.env.BELOW_LEVEL_5) {
-  test("clients that were admitted too early must pass the middlewares at listen()", async (t) => {
-    const http = createServer(), { io, pass } = starting(t, http, { namespaces: ["/"] }), held = [];
-    const slow = io.of("/slow").use((_, next) => http.listening ? next() : held.push(next));
-    const checks = [visitors(t), visitors(t, "/slow")];
-    pass(10);
-    await until(() => io.sockets.sockets.size === 2 && held.length === 2);
-    for (const namespace of [io, slow]) namespace.use(authenticate).on("connection", serve);
-    await listen(http);
-    io.emit("for users");
-    for (const next of held) next();
-    for (const check of checks) await check();
-  });
-
   test("the older process gets all clients while the newer one starts", async (t) => {
     const { staysEmpty } = starting(t, createServer());
     const older = await application(t, (io) => io.on("connection", serve));

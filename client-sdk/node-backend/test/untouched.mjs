@@ -7,6 +7,7 @@ import { Namespace, Server, Socket } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 
 const classes = { Object, Array, Function, Promise, Error, EventEmitter, HttpServer: http.Server, TcpSocket: net.Socket, Server, Namespace, Socket, Adapter };
+classes.BroadcastOperator = new Server().local.constructor;
 const objects = { globalThis, process, env: process.env, console, ...classes };
 for (const [name, { prototype }] of Object.entries(classes)) objects[`${name}.prototype`] = prototype;
 
@@ -27,7 +28,7 @@ async function snapshot() {
 // Node.js adds its own listeners when the output is first used.
 void [process.stdout, process.stderr];
 const before = await snapshot();
-const { createAdapter, Emitter, useRoomcast } = await import("../dist/esm/index.js"), options = { nodes: ["127.0.0.1:1"] };
+const { createAdapter, Emitter, useRoomcast } = await import("../dist/esm/index.js"), options = { nodes: ["127.0.0.1:1"], channel: "/untouched" };
 useRoomcast(new Server(http.createServer()), { ...options, adopt: true, bridge: true });
 new Server(http.createServer(), { adapter: createAdapter({ ...options, bridge: true }) });
 new Emitter(options).emit("event");

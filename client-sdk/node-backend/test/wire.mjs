@@ -69,7 +69,9 @@ export async function total(nodes, series) {
 export async function rawSession(t, owner, version) {
   const url = (node, transport) => `http://${node}/socket.io/?EIO=${version}&transport=${transport}`;
   const opened = await exchange(url(owner, "polling")), [, sid] = /"sid":"([^"]+)"/.exec(opened);
-  const at = (node) => `${url(node, "polling")}&sid=${sid}`;
+  let requests = 0;
+  // A node redirects a poll that has no fresh marker.
+  const at = (node) => `${url(node, "polling")}&sid=${sid}&t=r${requests++}`;
   if (version === 4) await exchange(at(owner), "40");
   if (!opened.endsWith("2:40")) await exchange(at(owner));
   return {

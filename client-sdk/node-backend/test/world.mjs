@@ -11,12 +11,12 @@ const list = (name) => (process.env[name] ?? "").split(",").filter(Boolean);
 /** API addresses, and client ports as URLs. */
 export const nodes = list("ROOMCAST_NODES"), ports = list("ROOMCAST_CLIENTS");
 
-/** An application with Roomcast under it, which lives as long as the test. */
+/** An application with Roomcast under it, which lives as long as the test. With an HTTP server, it starts at `listen()`. */
 export async function application(test, set, options = {}, server = {}) {
   const io = new Server(server);
   const roomcast = useRoomcast(io, { nodes, ...options });
   await set(io, roomcast);
-  await roomcast.ready();
+  await (io.httpServer ? roomcast.ready() : roomcast.start());
   test.after(() => io.close());
   return io;
 }

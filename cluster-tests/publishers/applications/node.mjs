@@ -35,7 +35,7 @@ for await (const line of createInterface(process.stdin)) {
   const [command, namespace, name, text] = line.split(" "), queue = queues.get(namespace);
   if (!queue) console.log("pong");
   else if (command === "flush") {
-    const emitter = new Emitter({ nodes, token, channel: name }, namespace);
+    const emitter = new Emitter({ nodes, token, channel: name, bridge: true }, namespace);
     emitter.to("empty").emit("copied");
     void emitter.flush(namespace).then(() => console.log("pong"));
   } else {

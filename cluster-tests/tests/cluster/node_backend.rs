@@ -142,6 +142,18 @@ async fn the_adapter_survives_failures_and_a_restore() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
+async fn an_omitted_option_or_argument_lets_no_client_receive_or_do_more() {
+    pass("omissions.test.mjs").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
+async fn proxied_clients_reach_only_the_named_address() {
+    succeed(&mut node(None, "clients.test.mjs")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_application_gets_no_client_before_it_listens() {
     pass("startup.test.mjs").await;
 }

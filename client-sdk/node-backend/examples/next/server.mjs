@@ -10,7 +10,7 @@ await app.prepare();
 const server = createServer(app.getRequestHandler());
 
 const io = new Server(server, { connectionStateRecovery: {} });
-useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS, waitForListen: true });
+useRoomcast(io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), clients: process.env.ROOMCAST_CLIENTS });
 
 io.on("connection", (socket) => {
   socket.join("lobby");

@@ -9,7 +9,7 @@ sails.lift({
   globals: false,
   appPath: fileURLToPath(new URL(".", import.meta.url)),
   bootstrap(done) {
-    useRoomcast(sails.io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(","), waitForListen: true });
+    useRoomcast(sails.io, { nodes: (process.env.ROOMCAST_NODES ?? "127.0.0.1:4001").split(",") });
     sails.io.on("connection", (socket) => socket.join("lobby"));
     // Sails ignores requests from the start of `lower`, so the clients must leave first.
     const lower = sails.lower.bind(sails);

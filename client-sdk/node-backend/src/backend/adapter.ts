@@ -47,14 +47,11 @@ export class BackendAdapter extends Adapter {
     });
   }
 
-  /** Only a broadcast through the cluster makes an application with other namespaces serve the main namespace. */
+  /** A broadcast never makes the application serve the main namespace, whose middlewares may be in another application. */
   private noteBroadcast({ flags }: BroadcastOptions): void {
-    if (this.nsp.name === MAIN && !flags?.local) this.uplink.namespaces.serveMainForBroadcast();
-  }
-
-  /** An operation needs a stream, and a stream needs a namespace. */
-  private noteUse({ flags }: Partial<BroadcastOptions> = {}): void {
-    if (!flags?.local) this.uplink.namespaces.serveMainByDefault();
+    if (this.nsp.name !== MAIN || flags?.local || this.uplink.namespaces.hasMain) return;
+    // The application may add its handlers in the same turn.
+    setImmediate(() => { this.application.warnOfMain(); });
   }
 
   private connection(id: string): Connection | undefined {
@@ -100,7 +97,7 @@ export class BackendAdapter extends Adapter {
   /** Returns undefined if no socket can be in any of the rooms. */
   private select({ rooms, except = new Set() }: BroadcastOptions): Selection | undefined {
     const valid = (names: Set<Room>) => [...names].map(nameOf).filter((name) => !invalidity(name, this.uplink));
-    const selection = { rooms: valid(rooms), except: valid(except) };
+    const selection = { rooms: valid(rooms), except: valid(except), all: !rooms.size };
     return rooms.size && !selection.rooms.length ? undefined : selection;
   }
 
@@ -112,7 +109,7 @@ export class BackendAdapter extends Adapter {
     const bytes = rooms.concat(except).reduce((sum, name) => sum + Buffer.byteLength(name), 0);
     if (rooms.length + except.length <= max && bytes <= TARGET_BYTES_MAX) return [selection];
     // At protocol level 1, a socket in several parts gets an event once for each.
-    if (!this.uplink.hasChannels && except.length < max) return chunks(rooms, max - except.length).map((some) => ({ rooms: some, except }));
+    if (!this.uplink.hasChannels && except.length < max) return chunks(rooms, max - except.length).map((some) => ({ ...selection, rooms: some }));
     const message = `a broadcast can name at most ${String(max)} rooms with ${String(TARGET_BYTES_MAX)} bytes in total`;
     this.uplink.report(new RoomcastError("too_large", message, event));
     return [];
@@ -191,7 +188,6 @@ export class BackendAdapter extends Adapter {
   }
 
   private async find(options: BroadcastOptions, withHandshakes: boolean): Promise<{ id: string }[]> {
-    this.noteUse(options);
     const own = this.selected(options), target = this.select(options);
     if (options.flags?.local || !target) return own;
     const ids = new Set(own.map(({ id }) => id));
@@ -204,13 +200,11 @@ export class BackendAdapter extends Adapter {
   }
 
   override addSockets(options: BroadcastOptions, rooms: Room[]): void {
-    this.noteUse(options);
     if (options.flags?.local) super.addSockets(options, rooms);
     else this.change(options, true, joinable(rooms, this.uplink, this.uplink.report));
   }
 
   override delSockets(options: BroadcastOptions, rooms: Room[]): void {
-    this.noteUse(options);
     if (options.flags?.local) super.delSockets(options, rooms);
     else this.change(options, false, rooms.filter((room: unknown) => !invalidity(nameOf(room), this.uplink)));
   }
@@ -225,14 +219,13 @@ export class BackendAdapter extends Adapter {
       const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(nameOf(room))));
       for (const step of steps.sort((a, b) => selects(a) - selects(b))) {
         const except = target.except.concat(ids.filter((id) => id === step[0]).map(privateRoom));
-        changeRooms(this.uplink, name, { rooms: target.rooms, except }, own, isJoin, step);
+        changeRooms(this.uplink, name, { ...target, except }, own, isJoin, step);
       }
       this.application.processes.send(name, [isJoin ? JOINED : LEFT, target, rooms.map(nameOf)]);
     }
   }
 
   override disconnectSockets(options: BroadcastOptions, close: boolean): void {
-    this.noteUse(options);
     const own = this.own(options);
     for (const target of options.flags?.local || isDropped(false) ? [] : this.targets(options)) {
       // As in Socket.IO, this process's sockets end one by one, and get what the handlers of the earlier ones emit.
@@ -245,7 +238,6 @@ export class BackendAdapter extends Adapter {
   }
 
   override serverSideEmit(packet: unknown[]): void {
-    this.noteUse();
     this.application.processes.send(this.nsp.name, packet);
   }
 }

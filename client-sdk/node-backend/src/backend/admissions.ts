@@ -14,6 +14,7 @@ import type { Application } from "./application.js";
 import { Connection, RETRY, type Decision } from "./connection.js";
 import { DataChanges, dataOf } from "./data.js";
 import { watchConnectionHandlers, watchedMiddlewares } from "./connecting.js";
+import { identityOf } from "./identity.js";
 import type { Call, Link } from "./link.js";
 import { MAIN } from "./namespaces.js";
 import { connectQuietly, disconnectQuietly, isDropped } from "./quiet.js";
@@ -43,7 +44,6 @@ export class Admissions {
   /** The clients in the middlewares, by `Admit.id`. */
   private readonly undecided = new Map<number, Connection>();
   private readonly accepted = new Map<string, Connection>();
-  private readonly revoked = new WeakSet<Connection>();
 
   constructor(private readonly application: Application) {}
 
@@ -61,11 +61,19 @@ export class Admissions {
           if (nsp.sockets.has(socket.id)) rename(socket, connection.id);
           next(error);
         };
-        if (error || connection.readyState !== "open") reject();
-        else {
+        if (error || connection.readyState !== "open") {
+          reject();
+          return;
+        }
+        const identity = identityOf(socket, this.application.options.identity);
+        if (identity instanceof RoomcastError) {
+          this.application.uplink.report(identity);
+          connection.closed("transport close");
+          reject();
+        } else {
           connection.pass = next;
           connection.once("close", () => { if (!connection.placedAt) reject(); });
-          connection.decide?.({ data: dataOf(socket) ?? "" });
+          connection.decide?.({ data: dataOf(socket) ?? "", identity });
         }
       });
     });
@@ -134,9 +142,6 @@ export class Admissions {
       if (this.application.isHandingOver(link)) {
         connection.closed("transport close");
         reply({ admission: { call, unread: {} } });
-      } else if ("data" in decision && this.revoked.has(connection)) {
-        connection.closed("transport close");
-        await start();
       } else if ("data" in decision) {
         this.accepted.get(socket)?.closed("transport close");
         this.accepted.set(socket, connection);
@@ -152,12 +157,6 @@ export class Admissions {
     };
     if (connections.get(socket)) startUnlessClosing();
     else uplink.routes.whenCertain(startUnlessClosing);
-  }
-
-  /** Makes every client reconnect and pass the middlewares again, including the clients that are connecting. */
-  revokeAll(): void {
-    for (const connection of [...this.undecided.values(), ...this.entering.values()]) this.revoked.add(connection);
-    for (const connection of this.application.connections.all()) connection.close();
   }
 
   /** Ends an admission for which its node no longer waits. */
@@ -241,7 +240,13 @@ export class Admissions {
     const { namespace, handshake, channel, auth } = connected, sid = connected.socket?.id ?? "", deadline = Date.now() + READMIT_MS.max;
     do {
       const connection = this.create(link, namespace, sid, handshake, channel?.report?.websocket), decision = await this.decide(connection, auth);
-      if (decision !== RETRY) return "data" in decision ? connection : undefined;
+      if ("message" in decision) return undefined;
+      if ("data" in decision) {
+        if (decision.identity === undefined || decision.identity === connected.socket?.identity) return connection;
+        // The credentials name another user by now, who must not get this session.
+        connection.closed("transport close");
+        return undefined;
+      }
       await sleep(READMIT_MS.pause);
     } while (Date.now() < deadline && this.orphans.get(sid)?.connected === connected && !this.application.isHandingOver(link));
     return undefined;
@@ -254,7 +259,7 @@ export class Admissions {
     const connection = admitted ?? await this.readmit(link, connected);
     if (!connection) return false;
     const { socket, pass } = connection, earlier = connections.get(sid);
-    const isOutdated = this.revoked.has(connection) || this.checkServed(connection) !== undefined || (earlier && earlier.generation > connected.connection);
+    const isOutdated = earlier && earlier.generation > connected.connection;
     if (!socket || !pass || connection.readyState !== "open" || isOutdated) {
       connection.closed("transport close");
       return false;

@@ -1,6 +1,7 @@
 import type { Server } from "socket.io";
 import { RoomcastError } from "../errors.js";
 import { optionsOf, replaceOptions } from "../internals.js";
+import { warn } from "../nodes.js";
 import type { Disconnected__Output } from "../protocol/roomcast/v1/Disconnected.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
 import { Admissions } from "./admissions.js";
@@ -53,7 +54,7 @@ export class Application {
   private sweeping: NodeJS.Timeout | undefined;
   private closing: Promise<void> | undefined;
 
-  constructor(readonly io: Server, private readonly options: RoomcastOptions) {
+  constructor(readonly io: Server, readonly options: RoomcastOptions) {
     // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
     const { connectionStateRecovery, ...opts } = optionsOf(io);
     [this.recovers, this.adopts] = [Boolean(connectionStateRecovery), options.adopt ?? false];
@@ -68,26 +69,37 @@ export class Application {
       },
       abandoned: (id) => { this.admissions.abandon(id); },
       routeDied: (route) => this.routeDied(route),
-      mainWithdrawn: () => { for (const connection of this.connections.all()) connection.close(); },
       beforeWrite: () => { this.finishTurn(); },
     });
     replaceOptions(io, opts);
     this.guards = new Guards(io, this.engine, this.uplink.report);
     for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
+    this.startup.expect();
   }
 
-  /** Call this before the uplink connects, so that the first Hello already reports an immediate start. */
-  private createStartup(waitForListen = this.options.waitForListen): Startup {
-    return new Startup(this.io, waitForListen, {
-      countGuards: () => this.guards.count,
-      started: () => {
-        this.uplink.namespaces.start();
-        // A node repeats unread calls after their stream has ended.
-        for (const link of this.calledEarly) link.redial();
-        this.calledEarly.clear();
-      },
-      startedTooEarly: () => { this.admissions.revokeAll(); },
+  private createStartup(): Startup {
+    return new Startup(() => {
+      this.uplink.namespaces.start();
+      // A node repeats unread calls after their stream has ended.
+      for (const link of this.calledEarly) link.redial();
+      this.calledEarly.clear();
+      // The application may add its handlers in the same turn.
+      setImmediate(() => { if (this.uplink.namespaces.isEmpty) this.warnOfMain(); });
     });
+  }
+
+  async start(): Promise<void> {
+    // A server that was attached again has its new `startup` only after the close.
+    if (this.closing) await this.closing;
+    this.startup.start();
+  }
+
+  /** Warns of a server that may expect clients in the main namespace, which it does not serve. */
+  warnOfMain(): void {
+    const { namespaces } = this.uplink;
+    if (!this.startup.hasStarted || this.options.namespaces || namespaces.hasMain || namespaces.forbidden.size) return;
+    warn('roomcast: this application does not serve "/", because it has no middleware or `connection` handler there; '
+      + 'set `namespaces: ["/"]` to admit every client there, or `namespaces: []` if "/" belongs to another application');
   }
 
   get isClosing(): boolean {
@@ -120,7 +132,7 @@ export class Application {
     return this.stopped = closing.then(async () => {
       if (!this.isPausing) return this.uplink.close();
       [this.closing, this.hasStopped, this.isPausing] = [undefined, false, false];
-      this.startup = this.createStartup(true);
+      this.startup = this.createStartup();
       this.uplink.reopen({ isBackground: true });
     });
   }
@@ -134,7 +146,8 @@ export class Application {
       [this.closing, this.hasStopped] = [undefined, false];
       this.startup = this.createStartup();
       this.uplink.reopen({ isBackground: false });
-      this.startup.watch();
+      this.startup.expect();
+      this.startup.watch(this.io.httpServer);
     });
   }
 

@@ -28,7 +28,7 @@ interface WriteOptions {
 }
 
 /** What the application's middlewares have decided about a client. */
-export type Decision = { data: string } | { message: string; about: string } | typeof RETRY;
+export type Decision = { data: string; identity: string | undefined } | { message: string; about: string } | typeof RETRY;
 /** A temporary failure. The node closes the transport, and the client reconnects automatically. */
 export const RETRY = { retry: true } as const;
 

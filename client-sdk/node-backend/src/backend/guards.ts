@@ -39,10 +39,6 @@ export class Guards {
     warnOfOptions(engine.opts);
   }
 
-  get count(): number {
-    return new Set([...this.engines, this.own].flatMap(({ middlewares, opts }) => [...middlewares, opts.allowRequest])).size;
-  }
-
   isTooLarge({ name, args, attachments }: Event__Output): boolean {
     const { bytesMax } = this;
     return bytesMax !== undefined && (name.length + Buffer.byteLength(args) > bytesMax || attachments.some(({ length }) => length > bytesMax));

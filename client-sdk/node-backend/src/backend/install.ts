@@ -1,8 +1,10 @@
 import type { EventEmitter } from "node:events";
 import type { Namespace, Server, Socket } from "socket.io";
-import { AdapterEmitter, bridged, flushBridge } from "../bridge.js";
+import { bridged, flushBridge } from "../bridge.js";
+import { Emitter } from "../emitter.js";
 import { awaitAdaptersInClose, checkRuntime, expressionsOf, guardsOf, isBuiltIn, middlewaresOf, namespacesOf, parentsOf } from "../internals.js";
 import { warn } from "../nodes.js";
+import { guardEmptyRooms } from "../rooms.js";
 import { flushedNamespace } from "../sending.js";
 import { BackendAdapter } from "./adapter.js";
 import { Application } from "./application.js";
@@ -11,9 +13,10 @@ import { Engine } from "./engine.js";
 import { Passage, type ListeningEngine } from "./forward.js";
 import { HttpServers } from "./http.js";
 import { MAIN } from "./namespaces.js";
-import { checkServer, type RoomcastOptions } from "./options.js";
+import { checkOptions, checkServer, type RoomcastOptions } from "./options.js";
 import { patternsOf } from "./pattern.js";
 import { isDropped } from "./quiet.js";
+import { Upstream } from "./upstream.js";
 
 /** A listener for one of these events does not use its namespace. Any other listener gets clients, or events of `serverSideEmit`. */
 const PASSIVE_EVENTS = new Set<unknown>(["new_namespace", "error", "disconnect", "newListener", "removeListener"]);
@@ -21,13 +24,12 @@ const CONNECT_EVENTS = new Set<unknown>(["connection", "connect"]);
 
 export interface Roomcast {
   /**
-   * Resolves after the nodes know all namespaces so far. They then route clients to this process, unless it still waits for
-   * `listen()` (README.md, "Starting"). Rejects if the token allows none of the namespaces.
+   * Resolves after the nodes know all namespaces so far. They then route clients to this process, if it has started
+   * (README.md, "Starting"). Rejects if the token allows none of the namespaces.
    */
   ready: () => Promise<void>;
 }
 
-/** Programs may implement `Roomcast`, so that type gets no new members. */
 export interface RoomcastBackend extends Roomcast {
   /** Resolves after the joins, leaves and broadcasts so far are committed, so that other services see them. */
   flush: () => Promise<void>;
@@ -35,8 +37,10 @@ export interface RoomcastBackend extends Roomcast {
   joinAfter: (socket: Socket, rooms: string | string[], after: unknown) => Promise<{ complete: boolean }>;
 }
 
-/** What `useRoomcast` returns. Unlike its base types, this type can gain members. */
+/** What `useRoomcast` returns. */
 export interface RoomcastHandle extends RoomcastBackend {
+  /** Starts a server that has no listening HTTP server, and resolves like `ready`. Add all middlewares first. */
+  start: () => Promise<void>;
   /** With a namespace, such as `/chat`, it waits for no other namespace. */
   flush: RoomcastBackend["flush"] & ((namespace: string) => Promise<void>);
   /**
@@ -56,28 +60,28 @@ export interface RoomcastHandle extends RoomcastBackend {
  * If a client's node dies, the old socket gets its `disconnect` before the new socket gets its `connection`. New clients wait
  * for that, usually for two seconds. If the process's node fails, the other nodes keep its sockets for six seconds.
  *
- * Below feature level 5, a client has 50 seconds to acknowledge, and a process has 16 streams of 64 namespaces. Clients that
- * were admitted before a late `listen()` are then disconnected, and do not reconnect.
+ * Below feature level 5, a client has 50 seconds to acknowledge, and a process has 16 streams of 64 namespaces.
  */
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
-  checkServer(io, options);
+  checkServer(io);
+  checkOptions(options);
+  const upstream = options.clients === undefined ? undefined : new Upstream(options.clients, options);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
   void checkRuntime(options.adopt ?? false).then((messages) => { messages.forEach(warn); });
-  const application = new Application(io, options), bridge = options.bridge ? new AdapterEmitter(options) : undefined;
+  const { nodes, token, ca, onError, channel } = options;
+  const application = new Application(io, options), bridge = options.bridge ? new Emitter({ nodes, token, ca, onError, channel }) : undefined;
   // The nodes limit the time for a connect. This timer only removes a client that they never connect.
   io.connectTimeout(45_000);
   awaitAdaptersInClose(io);
-  replaceEngine(application, options.clients, bridge);
+  guardEmptyRooms(io.sockets);
+  replaceEngine(application, upstream, bridge);
   serveMainOnUse(application);
   servePatterns(application, options.namespaces);
   replaceAdapter(application, bridge);
-  const ready = () => {
-    application.startup.request();
-    return application.uplink.ready();
-  };
+  const ready = () => application.uplink.ready(), start = () => application.start().then(ready);
   const waitUntil = <T>(work: PromiseLike<T>) => Promise.resolve(work).finally(application.declaredWork.start());
   const flush = (argument?: unknown) => application.uplink.committed(flushedNamespace(argument));
-  return { ready, flush, joinAfter, waitUntil };
+  return { start, ready, flush, joinAfter, waitUntil };
 }
 
 async function joinAfter(socket: Socket, rooms: string | string[], after: unknown): Promise<{ complete: boolean }> {
@@ -124,7 +128,7 @@ function servePatterns({ io, uplink: { namespaces } }: Application, declared: re
   }) as typeof io.of;
 }
 
-function replaceAdapter(application: Application, bridge: AdapterEmitter | undefined): void {
+function replaceAdapter(application: Application, bridge: Emitter | undefined): void {
   const { io } = application, before = [...namespacesOf(io).values()].map((nsp) => [nsp, nsp.adapter] as const);
   const own = class extends BackendAdapter {
     constructor(nsp: Namespace) {
@@ -145,7 +149,7 @@ function replaceAdapter(application: Application, bridge: AdapterEmitter | undef
   }) as typeof io.adapter;
 }
 
-function replaceEngine(application: Application, clients: string | undefined, bridge: AdapterEmitter | undefined): void {
+function replaceEngine(application: Application, upstream: Upstream | undefined, bridge: Emitter | undefined): void {
   const { io } = application, bind = io.bind.bind(io), close = io.close.bind(io), passages: Passage[] = [];
   const httpServers = new HttpServers(application, () => {
     for (const passage of passages) passage.close();
@@ -153,10 +157,10 @@ function replaceEngine(application: Application, clients: string | undefined, br
   });
   // An engine that listens itself would keep its clients in this process.
   io.bind = (engine) => {
-    passages.push(new Passage(engine as ListeningEngine, clients, io.httpServer));
+    passages.push(new Passage(engine as ListeningEngine, upstream, io.httpServer));
     application.guards.add(guardsOf(engine as object));
     httpServers.add(io.httpServer);
-    application.startup.watch();
+    application.startup.watch(io.httpServer);
     application.reopen();
     return io;
   };

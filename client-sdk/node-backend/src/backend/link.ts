@@ -16,8 +16,8 @@ export interface Call {
 }
 
 export interface LinkHandler {
-  /** The link waits while this returns false, because a node rejects a Hello without namespaces. */
-  hasNamespaces?: () => boolean;
+  /** The link waits while this returns false. */
+  isNeeded?: () => boolean;
   hello: () => Hello;
   /** Learns why a stream has ended before its Welcome. Returns true if the next Hello avoids that reason. */
   rejected?: (reason: string) => boolean;
@@ -65,7 +65,7 @@ export class Link {
     // The application first gets to declare its namespaces and middlewares.
     await new Promise(setImmediate);
     for (let pause = REDIAL_PAUSE_MS.min; !this.isClosed; pause = Math.min(pause * 2, REDIAL_PAUSE_MS.max)) {
-      if (this.handler.hasNamespaces?.() === false || await this.serve(nodes.dial())) pause = REDIAL_PAUSE_MS.min;
+      if (this.handler.isNeeded?.() === false || await this.serve(nodes.dial())) pause = REDIAL_PAUSE_MS.min;
       await sleep(pause * (0.5 + Math.random()), undefined, { ref: !this.isBackground });
     }
   }

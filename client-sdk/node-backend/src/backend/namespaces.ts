@@ -1,5 +1,4 @@
 import { OUTSIDE_TOKEN, RoomcastError } from "../errors.js";
-import { warn } from "../nodes.js";
 import type { Hello } from "../protocol/roomcast/v1/Hello.js";
 import type { Operation } from "../protocol/roomcast/v1/Operation.js";
 import type { Registration } from "../protocol/roomcast/v1/Registration.js";
@@ -33,8 +32,6 @@ export class Namespaces {
   private patterns: string[] = [];
   /** The names that rely on a pattern which the nodes may still reject. */
   private readonly covered = new Set<string>();
-  /** Why the main namespace is served. `default` means that the application has no other. */
-  private mainReason: "default" | "broadcast" | "declared" | undefined;
   /** The names that belong to the main stream. */
   private names: string[] = [];
   /** How many of them its Hello has listed. */
@@ -43,8 +40,7 @@ export class Namespaces {
   /** The last registration, until it has a result. */
   private registration: Operation | undefined;
 
-  /** `mainWithdrawn` is called after the process has stopped serving the main namespace. */
-  constructor(private readonly uplink: Uplink, private readonly mainWithdrawn: () => void) {}
+  constructor(private readonly uplink: Uplink) {}
 
   get isEmpty(): boolean {
     return !this.served.size;
@@ -62,23 +58,6 @@ export class Namespaces {
 
   /** Adds a name or a pattern. */
   serve(name: string): void {
-    if (name === MAIN) this.mainReason = "declared";
-    this.add(name);
-  }
-
-  serveMainByDefault(): void {
-    if (!this.isEmpty || this.forbidden.size) return;
-    this.mainReason = "default";
-    this.add(MAIN);
-  }
-
-  serveMainForBroadcast(): void {
-    if (this.mainReason === "broadcast" || this.mainReason === "declared") return;
-    this.mainReason = "broadcast";
-    this.add(MAIN);
-  }
-
-  private add(name: string): void {
     if (this.served.has(name) || this.forbidden.has(name)) return;
     if (name !== MAIN && this.patterns.some((pattern) => matches(pattern, name))) {
       const isUnconfirmed = !this.uplink.link.welcome || this.registration !== undefined;
@@ -92,17 +71,8 @@ export class Namespaces {
       this.names.push(name);
       if (name.includes("*")) this.patterns.push(name);
       this.failure = undefined;
-      if (name !== MAIN && this.hasMain && this.mainReason === "default") this.withdrawMain();
-      // The application may add a handler in the same turn.
-      if (this.mainReason === "broadcast") setImmediate(() => { this.warnOfBroadcast(); });
       this.changed();
     }
-  }
-
-  private warnOfBroadcast(): void {
-    if (this.mainReason !== "broadcast" || !this.hasMain || this.served.size < 2) return;
-    warn('roomcast: after a broadcast on "/", this application admits clients there without any middleware; '
-      + 'if "/" belongs to another application, broadcast with an Emitter, or else confirm with `namespaces: ["/"]`');
   }
 
   /** Stops serving the namespace that a node's error names as outside the token. Returns false for any other error. */
@@ -111,24 +81,20 @@ export class Namespaces {
     if (named === undefined) return false;
     const name = this.served.has(named) || named.length < NAMED_LENGTH_MAX ? named : this.names.find((other) => other.startsWith(named));
     if (name === undefined) return false;
-    // The main namespace may have been withdrawn meanwhile.
-    if (!this.served.delete(name)) return name === MAIN;
+    if (!this.served.delete(name)) return false;
     this.forbidden.add(name);
     this.names = this.names.filter((other) => other !== name);
     this.patterns = this.patterns.filter((other) => other !== name);
     this.reject([name], reason);
-    for (const other of [...this.covered]) if (matches(name, other) && this.covered.delete(other)) this.add(other);
-    if (this.isEmpty) this.giveUp(name === MAIN && this.mainReason === "default");
+    for (const other of [...this.covered]) if (matches(name, other) && this.covered.delete(other)) this.serve(other);
+    if (this.isEmpty) this.giveUp();
     else this.changed();
     return true;
   }
 
-  /** An application that has not declared a namespace yet may still declare an allowed one. */
-  private giveUp(isUndeclared: boolean): void {
-    if (!isUndeclared) {
-      this.failure = new RoomcastError("forbidden", "the token allows none of the application's namespaces; add them to the token, and restart");
-      this.uplink.report(this.failure);
-    }
+  private giveUp(): void {
+    this.failure = new RoomcastError("forbidden", "the token allows none of the application's namespaces; add them to the token, and restart");
+    this.uplink.report(this.failure);
     this.uplink.link.redial();
     this.setEmptied();
     this.emptied = this.nextEmptied();
@@ -138,18 +104,7 @@ export class Namespaces {
     return new Promise((resolve) => { this.setEmptied = resolve; });
   }
 
-  private withdrawMain(): void {
-    const { link, hasChannels } = this.uplink;
-    this.mainReason = undefined;
-    this.served.delete(MAIN);
-    this.names = [...this.served];
-    // At protocol level 1, only a new stream can withdraw a namespace.
-    if (!link.welcome || !hasChannels) link.redial();
-    this.mainWithdrawn();
-  }
-
   start(): void {
-    this.serveMainByDefault();
     this.isStarting = false;
     this.changed();
   }

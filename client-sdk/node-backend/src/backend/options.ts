@@ -1,15 +1,16 @@
 // The options of `useRoomcast`, and the checks of the server's own options.
-import { inspect } from "node:util";
 import type { Server, ServerOptions } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import type { BridgeOptions } from "../bridge.js";
 import { checkInternals, guardsOf } from "../internals.js";
-import { warn, type NodesOptions } from "../nodes.js";
+import { checkNodesOptions, warn, type NodesOptions } from "../nodes.js";
+import { checkChannel, checkCommonOptions, invalidOption, NODES_OPTIONS } from "../options.js";
 import { versionOf } from "../versions.js";
+import type { Identify } from "./identity.js";
 import type { Uplink } from "./uplink.js";
 
 export interface RoomcastOptions extends NodesOptions, BridgeOptions {
-  /** With `bridge`: the `channel` of the adapter servers. */
+  /** Required with `bridge`: the `channel` of the adapter servers. */
   channel?: string | undefined;
   /**
    * The name that operators see in the nodes' status, logs and metrics. Keep it the same across restarts. The default is
@@ -29,17 +30,17 @@ export interface RoomcastOptions extends NodesOptions, BridgeOptions {
    */
   adopt?: boolean | undefined;
   /**
-   * The nodes' client address, such as `http://127.0.0.1:3000`. The application's HTTP server then proxies clients to it. The
-   * proxied connections close when the process exits.
+   * The nodes' client address, as `HOST:PORT`, `http://HOST[:PORT]` or `https://HOST[:PORT]`. The application's HTTP server
+   * then proxies clients to it. The proxied connections close when the process exits.
    */
   clients?: string | undefined;
   /** Namespace patterns to serve in addition to those of `io.of`, such as `/game-*`, or `/` (README.md, "Namespaces"). */
   namespaces?: readonly string[] | undefined;
   /**
-   * With `true`, the server gets no client until its HTTP server listens, however long that takes. With `false`, it gets
-   * clients at once. By default, it waits for a limited time (README.md, "Starting").
+   * Returns the user of a socket that has passed the middlewares, or null for a guest. Only the same user can resume a session,
+   * and each user has separate subscriber names. It takes precedence over the identity in a token that the nodes verify.
    */
-  waitForListen?: boolean | undefined;
+  identity?: Identify | undefined;
   /**
    * How long a closing server waits for its handlers after its last event. The default is 10,000. Unfinished work is then
    * reported to `onError`. Busy handlers and slow clients can add up to 12 seconds to this time.
@@ -47,9 +48,7 @@ export interface RoomcastOptions extends NodesOptions, BridgeOptions {
   gracePeriodMs?: number | undefined;
 }
 
-const OWN_OPTIONS = new Set([
-  "nodes", "token", "ca", "onError", "name", "adopt", "clients", "namespaces", "bridge", "channel", "waitForListen", "gracePeriodMs",
-]);
+const OWN_OPTIONS = [...NODES_OPTIONS, "name", "adopt", "clients", "namespaces", "identity", "bridge", "channel", "gracePeriodMs"];
 
 /** The server options without effect, each with Socket.IO's default and the nodes' setting that replaces it. */
 const IGNORED: Record<string, [unknown, string?]> = {
@@ -70,7 +69,7 @@ const IGNORED: Record<string, [unknown, string?]> = {
 };
 
 /** Throws if the package cannot work with this server. */
-export function checkServer(io: Server, options: RoomcastOptions): void {
+export function checkServer(io: Server): void {
   const version = versionOf("socket.io", io), [major, minor = 0] = version?.split(".").map(Number) ?? [];
   // A bundled server has no package.json. `serverSideEmitWithAck` exists since 4.6.
   if (version === undefined ? !("serverSideEmitWithAck" in Object(io)) : major !== 4 || minor < 6) {
@@ -84,11 +83,20 @@ export function checkServer(io: Server, options: RoomcastOptions): void {
   if (encode({ type: 2, nsp: "/", data: ["a"] })[0] !== '2["a"]') {
     throw new Error("useRoomcast: remove the server's option `parser`, and use the nodes' setting `parser` instead");
   }
-  const { gracePeriodMs = 0 } = options;
-  if (!Number.isFinite(gracePeriodMs) || gracePeriodMs < 0) {
-    throw new Error(`useRoomcast: \`gracePeriodMs\` is ${inspect(gracePeriodMs)}; expected: a finite number that is not negative`);
-  }
-  for (const name of Object.keys(options)) if (!OWN_OPTIONS.has(name)) warn(`roomcast: useRoomcast has no option \`${name}\``);
+}
+
+export function checkOptions(options: RoomcastOptions): void {
+  checkCommonOptions("useRoomcast", options, OWN_OPTIONS);
+  checkNodesOptions(options);
+  const { gracePeriodMs = 0, identity, name = "", namespaces = [] } = options;
+  const expect = (isValid: boolean, option: keyof RoomcastOptions, expected: string) => {
+    if (!isValid) throw invalidOption("useRoomcast", option, options[option], expected);
+  };
+  expect(Number.isFinite(gracePeriodMs) && gracePeriodMs >= 0, "gracePeriodMs", "a finite number that is not negative");
+  expect(typeof name === "string", "name", "a string");
+  expect(identity === undefined || typeof identity === "function", "identity", "a function that returns a socket's user");
+  expect(Array.isArray(namespaces) && namespaces.every((one) => one && typeof one === "string"), "namespaces", "an array of names and patterns");
+  if (options.bridge) checkChannel("useRoomcast", options.channel);
 }
 
 export function warnOfOptions(options: Partial<ServerOptions>): void {

@@ -62,7 +62,7 @@ export async function listSockets(uplink: Uplink, namespace: string, anyOf: stri
   for (const rooms of anyOf.length ? chunks(anyOf, NAMES_MAX) : [[]]) {
     let after = "";
     do {
-      const page = await readPage(uplink, { namespace, target: { rooms }, after });
+      const page = await readPage(uplink, { namespace, target: { rooms, all: !anyOf.length }, after });
       page?.sockets.forEach((socket, index) => found.set(socket.id, { ...socket, location: page.locations[index] }));
       after = page?.next ?? "";
     } while (after);

@@ -21,7 +21,6 @@ export interface UplinkHandler {
   welcomed: (link: Link) => void;
   abandoned: (admission: number) => void;
   routeDied: (route: number) => Promise<unknown>;
-  mainWithdrawn: () => void;
   beforeWrite: () => void;
 }
 
@@ -44,7 +43,7 @@ export class Uplink {
   isClosed = false;
   readonly operations = new Operations(() => this.link);
   readonly outgoing = new Outgoing(this);
-  readonly namespaces = new Namespaces(this, () => { this.handler.mainWithdrawn(); });
+  readonly namespaces = new Namespaces(this);
   readonly routes: Routes;
   /** Streams that only receive calls. */
   private extraLinks: Link[] = [];
@@ -63,7 +62,7 @@ export class Uplink {
     let attempt = 0;
     this.instance = randomBytes(12).toString("base64url");
     return new Link(this.options, {
-      hasNamespaces: () => !this.namespaces.isEmpty,
+      isNeeded: () => !this.namespaces.isEmpty || this.operations.size > 0,
       hello: () => ({ ...this.namespaces.hello(), name: this.name, window: WINDOW, instance: this.instance, attempt: ++attempt }),
       rejected: (reason) => this.namespaces.dropForbidden(reason),
       welcomed: ({ level, limits }) => {

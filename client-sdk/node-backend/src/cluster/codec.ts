@@ -5,7 +5,7 @@ import { LARGE_BYTES, type Outcome, type Publish } from "../lane.js";
 import { read } from "../own.js";
 import type { Event__Output } from "../protocol/roomcast/v1/Event.js";
 import { encode } from "../text.js";
-import { RECORDS_ROOM, type ChannelRecord } from "./records.js";
+import { eventName, RECORDS_ROOM, type ChannelRecord } from "./records.js";
 
 const EVENT_NAME = "said";
 const PART_BYTES = LARGE_BYTES / 2;
@@ -18,7 +18,7 @@ const DEPTH_MAX = 500;
 
 /** The job that publishes a record. Throws if the record cannot be serialised. */
 export function toJob(namespace: string, record: ChannelRecord, done: Publish["done"], rooms = [RECORDS_ROOM]): Publish {
-  const event = encode([EVENT_NAME, record]), depth = depthOf(event.args);
+  const event = encode([EVENT_NAME, record]), depth = depthOf(event.args), isEssential = eventName(record) === undefined;
   if (depth > DEPTH_MAX) throw new RangeError(`nested deeper than ${String(DEPTH_MAX)} levels`);
   const replace = () => {
     const whole = pack(event), id = randomUUID(), count = Math.ceil(whole.length / PART_BYTES);
@@ -29,14 +29,14 @@ export function toJob(namespace: string, record: ChannelRecord, done: Publish["d
     };
     return Array.from({ length: count }, (_, index) => {
       const bytes = whole.subarray(index * PART_BYTES, (index + 1) * PART_BYTES);
-      return toJob(namespace, { nsp: "", part: { id, index, count, bytes } }, partDone, rooms);
+      return { ...toJob(namespace, { nsp: "", part: { id, index, count, bytes } }, partDone, rooms), isEssential };
     });
   };
   if (depth > PLAIN_DEPTH_MAX || event.attachments.length > ATTACHMENTS_MAX) {
     const part = { id: randomUUID(), index: 0, count: 1, bytes: pack(event) };
-    return { ...toJob(namespace, { nsp: "", part }, done, rooms), replace };
+    return { ...toJob(namespace, { nsp: "", part }, done, rooms), replace, isEssential };
   }
-  return { publish: { namespace, target: { rooms }, event, class: "LOGGED" }, done, replace };
+  return { publish: { namespace, target: { rooms }, event, class: "LOGGED" }, done, replace, isEssential };
 }
 
 /** Replaces a value that cannot be part of a record with an empty object. */

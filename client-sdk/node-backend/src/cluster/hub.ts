@@ -37,6 +37,8 @@ export class Hub {
   refreshMs = REFRESH_MS_MIN;
   private readonly members = new Map<string, Member>();
   private readonly timer: NodeJS.Timeout;
+  /** The last server that was reported as lost. Several servers can report it at once. */
+  private lastLost: string | undefined;
   private measuring = false;
   private measuredAt = 0;
 
@@ -45,7 +47,9 @@ export class Hub {
     this.peers = new Peers(channel, settings.heartbeatTimeout, (nsp) => this.members.has(nsp), (uid) => { this.requests.peerGone(uid); });
     this.requests = new Requests(channel, this.peers);
     this.journals = new Journals(channel);
-    channel.on("entry", (entry, echoed) => { this.route(entry, echoed); }).on("gap", () => { this.onGap(); });
+    channel.on("entry", (entry, echoed) => { this.route(entry, echoed); }).on("gap", () => {
+      this.onGap("they expired or the cluster was restored from a backup");
+    });
     this.starting = this.peers.pulse("hello").then(() => { this.starting = undefined; });
     this.timer = setInterval(() => { this.tick(); }, Math.min(TICK_MS, settings.heartbeatInterval));
   }
@@ -61,13 +65,15 @@ export class Hub {
 
   private route(entry: Entry, echoed: boolean): void {
     const { record } = entry, member = this.members.get(record.nsp), absent = requestIn(record);
-    if (member) member.receive(entry, echoed);
+    if (record.lost !== undefined && record.lost !== this.lastLost) {
+      this.lastLost = record.lost;
+      this.onGap("another server has vanished during an outage, with its queue");
+    } else if (member) member.receive(entry, echoed);
     else if (absent && record.server && record.server !== this.channel.uid) this.channel.send({ nsp: "", absent });
   }
 
-  private onGap(): void {
-    this.channel.report(new RoomcastError("gap", "the adapter has missed events, because they expired or the cluster was restored "
-      + "from a backup; its clients reconnect with new sessions"));
+  private onGap(reason: string): void {
+    this.channel.report(new RoomcastError("gap", `the adapter has missed events, because ${reason}; its clients reconnect with new sessions`));
     this.requests.endAll();
     for (const member of [...this.members.values()]) member.onGap();
   }

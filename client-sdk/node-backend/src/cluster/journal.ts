@@ -11,8 +11,8 @@ const READ_MS_MAX = 30_000;
 const LOOKUPS_MAX = 8;
 
 /** Whether a record can matter to a client that recovers. */
-function isRelevant({ message, local, ended, incomplete }: ChannelRecord): boolean {
-  return Boolean(local ?? ended ?? incomplete ?? (message?.data && "opts" in message.data));
+function isRelevant({ message, local, ended, lost, incomplete }: ChannelRecord): boolean {
+  return Boolean(local ?? ended ?? lost ?? incomplete ?? (message?.data && "opts" in message.data));
 }
 
 /** The channel's recent records, up to the present. It is extended into the past on demand. */

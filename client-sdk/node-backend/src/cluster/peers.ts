@@ -1,4 +1,5 @@
 import { MessageType } from "socket.io-adapter";
+import { warn } from "../nodes.js";
 import type { Channel } from "./channel.js";
 import { EMITTER_UID, PULSES_ROOM, recordOf, type ChannelRecord } from "./records.js";
 
@@ -13,6 +14,8 @@ export class Peers {
   /** `nsp` is set for the peers of earlier releases. */
   private readonly peers = new Map<string, { seenAt: number; nsp?: string | undefined }>();
   private stalledAt = 0;
+  /** The end of the last round trip that took longer than `timeoutMs`. The other servers have queued their records meanwhile. */
+  private outageEndedAt = 0;
   private pulsedAt = 0;
   private pulsing = false;
 
@@ -53,10 +56,22 @@ export class Peers {
     });
     this.pulsing = false;
     if (!echo || Date.now() - sentAt > STALL_MS) this.stalledAt = Date.now();
-    for (const [uid, { seenAt }] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.remove(uid);
+    if (Date.now() - sentAt > this.timeoutMs) this.outageEndedAt = Date.now();
+    for (const [uid, { seenAt }] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.vanished(uid, seenAt);
   }
 
-  private receive({ server, pulse, message, nsp }: ChannelRecord): void {
+  /**
+   * A server that has not returned from an outage has lost its queue, which is a gap. At other times, a killed server loses
+   * only its last round trip, as if it had died just before those emits, and its clients can recover.
+   */
+  private vanished(uid: string, seenAt: number): void {
+    this.remove(uid);
+    if (seenAt <= this.outageEndedAt) this.channel.send({ nsp: "", lost: uid });
+    else warn(`roomcast: the adapter server ${uid} has vanished without \`io.close()\`, so its last broadcasts may be lost`);
+  }
+
+  private receive({ server, pulse, message, nsp, lost }: ChannelRecord): void {
+    if (lost !== undefined && this.peers.has(lost)) this.remove(lost);
     const uid = server ?? message?.uid, isLegacy = server === undefined;
     if (uid === undefined || uid === EMITTER_UID || uid === this.channel.uid) return;
     if (pulse === "closed" || (isLegacy && message?.type === MessageType.ADAPTER_CLOSE)) {

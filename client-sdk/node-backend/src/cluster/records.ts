@@ -3,17 +3,6 @@
 import { MessageType, type BroadcastFlags, type BroadcastOptions, type Room } from "socket.io-adapter";
 import { privateRoom } from "../rooms.js";
 
-const DEFAULT_CHANNEL = "/socket.io-adapter";
-const REDIS_DEFAULT_NAME = "socket.io";
-
-/** Returns the channel that the options select. Ignoring a name that is left from a Redis adapter would join separate applications. */
-export function channelOf(options: object): string {
-  const { channel, key, streamName, channelPrefix } = options as Record<string, string | undefined>;
-  // The Redis Streams adapter has both of the last two, and its stream carries the broadcasts.
-  const name = [key, streamName, channelPrefix].find((value) => value && value !== REDIS_DEFAULT_NAME);
-  return name && !channel ? `${DEFAULT_CHANNEL}/${encodeURIComponent(name)}` : (channel ?? DEFAULT_CHANNEL);
-}
-
 /** Records are published to rooms that no socket can join. Otherwise a client of the channel's namespace would get them. */
 export const RECORDS_ROOM = privateRoom("adapter-records"), PULSES_ROOM = privateRoom("adapter-pulses");
 /** The `uid` of a sender that Socket.IO's cluster adapter does not count as a server. */
@@ -72,6 +61,8 @@ export interface ChannelRecord {
   ended?: string;
   /** A heartbeat for all namespaces. Other servers respond to `hello` with `alive`. */
   pulse?: "hello" | "alive" | "closed";
+  /** The id of a server that has vanished during an outage, and whose queued records are lost. */
+  lost?: string;
   /** The id of a request for a namespace that the sender does not have. */
   absent?: string;
   part?: { id: string; index: number; count: number; bytes: Buffer };

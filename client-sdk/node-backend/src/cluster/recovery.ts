@@ -72,7 +72,8 @@ export class Recovery {
     if (!entries) return "gap";
     this.replayed = this.hub.channel.position;
     for (const entry of entries) {
-      const { record: { nsp, message, local, server, ended }, offset } = entry;
+      const { record: { nsp, message, local, server, ended, lost }, offset } = entry;
+      if (lost !== undefined) return "gap";
       if (nsp !== this.nsp) continue;
       if (ended === this.saved.sid) return "ended";
       const broadcast = message?.type === MessageType.BROADCAST ? message.data : server === this.saved.uid && local;

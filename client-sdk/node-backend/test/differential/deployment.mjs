@@ -47,7 +47,7 @@ export class Deployment {
     namespace.use((socket, next) => this.run.spawn(admit(this.run, socket, next)));
     namespace.on("connection", (socket) => serve(this.run, socket));
     namespace.on("barrier", (number) => this.run.pass(`server ${index} ${number}`));
-    if (roomcast) return roomcast.ready();
+    if (roomcast) return roomcast.start();
     const http = createServer({ keepAliveTimeout: 0 });
     io.attach(http).engine.on("connection", ({ transport }) => {
       this.transports.add(transport.once("close", () => this.transports.delete(transport)));

@@ -19,6 +19,7 @@ export const differences = {
   roomNames: modelled("Room names are strings of 1 to 255 bytes.",
     "The oracle converts numbers to strings, and rejects empty, long and reserved names."),
   ownRoom: modelled("A socket is always addressed by its ID.", "The oracle matches `to` and `except` against the ID as well as the rooms."),
+  emptyRooms: notGenerated("`to([])` selects no socket.", "Programs call `to` only with rooms. `omissions.test.mjs` covers the empty list."),
   fetchTime: notGenerated("`fetchSockets` takes a round trip.", "No other handler runs while a handler awaits."),
   secure: notGenerated("`handshake.secure` follows `X-Forwarded-Proto`.", "Clients use neither TLS nor that header. `tls.test.mjs` covers both."),
   remoteHandshake: normalised("The `handshake` of another process's socket is a JSON copy.",

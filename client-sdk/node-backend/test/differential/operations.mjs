@@ -26,7 +26,9 @@ function roomsOf(run, rooms = [], many = 0) {
 }
 
 function audience({ run, socket }, { fromSocket, to, except, local, manyRooms }) {
-  let operator = (fromSocket ? socket : socket.nsp).to(roomsOf(run, to, manyRooms)).except(roomsOf(run, except));
+  const rooms = roomsOf(run, to, manyRooms);
+  let operator = (fromSocket ? socket : socket.nsp).except(roomsOf(run, except));
+  if (rooms.length) operator = operator.to(rooms); // emptyRooms
   // With several servers, a disconnected session is not local to any of them.
   const includesSessions = run.target.servers === 1 && !run.target.differs("localSessions");
   if (local && (includesSessions || !run.clients.some(({ recoverable }) => recoverable))) operator = operator.local;

@@ -11,10 +11,10 @@ export const INTERNAL = new Error("no connection to the session store at db-7");
 const PAUSE_MS = 200, HANDLER_MS = 300, MIDDLEWARE_MS = 150, TICK_MS = 20;
 
 export const SETUP = {
-  useRoomcast(app, waitForListen) {
+  useRoomcast(app) {
     const { cluster, program: { adopt } } = app.world;
     const onError = (error) => app.hasExited || error.message.includes(INTERNAL.message) || app.world.errors.push(error.message);
-    if (cluster) app.roomcast = useRoomcast(app.io, { nodes: [app.network.address], name: app.name, adopt, waitForListen, onError });
+    if (cluster) app.roomcast = useRoomcast(app.io, { nodes: [app.network.address], name: app.name, adopt, onError });
   },
   use: (app) => app.namespace.use(async (socket, next) => app.fails("namespace", socket.request, socket) || next())
     .use((socket, next) => next(socket.handshake.auth.user === undefined ? new Error("unauthorized") : undefined)),
@@ -73,16 +73,14 @@ export class Process {
     this.namespace = this.io.of(world.namespace);
   }
 
-  async start({ order, pausesAfter = [], waitForListen, outage }) {
+  async start({ order, pausesAfter = [], outage }) {
     this.network = await proxy(() => this.hasExited && !this.world.isClosed ? undefined : this.world.node("backend"));
     this.fail(outage);
     const hasRun = (index, ...calls) => calls.every((call) => order.indexOf(call) <= index);
     // Socket.IO also admits clients without checks if a reachable server pauses.
     const pauses = order.map((call, index) => pausesAfter.includes(call) && !hasRun(index, "attach", "listen"));
-    // client-sdk/node-backend/README.md, "Starting": by default, a server without an HTTP server starts with its first handler.
-    if (pauses.some((pause, index) => pause && hasRun(index, "useRoomcast", "handlers") && !hasRun(index, "attach"))) waitForListen = true;
     for (const [index, call] of order.entries()) {
-      SETUP[call](this, waitForListen);
+      SETUP[call](this);
       if (pauses[index]) await sleep(PAUSE_MS);
     }
     await until(() => this.http.listening);

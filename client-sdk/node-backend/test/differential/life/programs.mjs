@@ -7,7 +7,7 @@ export function programs(hasDrains) {
   const calls = Object.keys(SETUP);
   const outage = record({ kind: pick(...Object.keys(OUTAGES)), attempts: pick(1, 2) });
   const start = {
-    order: fc.shuffledSubarray(calls, { minLength: calls.length }), pausesAfter: fc.subarray(calls), waitForListen: oneIn(3), outage: oneIn(3, outage),
+    order: fc.shuffledSubarray(calls, { minLength: calls.length }), pausesAfter: fc.subarray(calls), outage: oneIn(3, outage),
   };
   return record({
     users: pick(1, 2, 3),
