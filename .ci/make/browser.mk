@@ -32,7 +32,7 @@ page-stream: build $(DEMO)/node_modules ## Kill a node while an AI answer stream
 
 page-backend: build $(DEMO)/node_modules $(VENV)/example ## Play the demo with chat.py as its backend, and kill the backend
 	@.ci/need "chromium --version" chromium
-	cd $(DEMO) && PYTHONPATH=$(abspath $(VENV)/stubs) node backend.mjs --bin $(BIN) \
+	cd $(DEMO) && node backend.mjs --bin $(BIN) \
 		--python $(abspath $(VENV)/bin/python)
 
 page-polling: build $(DEMO)/node_modules ## A long-polling chat in Chromium for MINUTES=5, nodes killed and restarted

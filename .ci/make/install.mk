@@ -42,12 +42,9 @@ $(VENV)/ready: .ci/requirements.txt $(wildcard $(PYTHON_SDK)/requirements*.txt) 
 	@cd $(@D) && ln -sf lib/python3*/site-packages/rotel/rotel-agent .
 	@touch $@
 
-# The Python package from its source, and the stubs that programs for roomcast_backend.py import.
+# The Python package from its source.
 $(VENV)/example: $(EXAMPLE)/requirements.txt $(PYTHON_SOURCE) $(VENV)/created
 	$(PIP) -r $<
-	@mkdir -p $(@D)/stubs
-	@$(@D)/bin/python -m grpc_tools.protoc -Iproto/proto --python_out=$(@D)/stubs \
-		--grpc_python_out=$(@D)/stubs api.proto backend.proto
 	@touch $@
 
 HATCH := $(abspath $(VENV))/bin/python -B -m hatchling build -d $(abspath $(WHEELS))

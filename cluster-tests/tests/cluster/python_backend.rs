@@ -28,7 +28,6 @@ async fn backend(cluster: &Cluster, node: usize) -> Child {
     let mut child = Command::new(venv.join("bin/python"))
         .arg(root().join("node/examples/python/chat.py"))
         .arg(cluster.addrs[node].api.to_string())
-        .env("PYTHONPATH", venv.join("stubs"))
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
