@@ -51,7 +51,7 @@ async def main() -> None:
         await cluster.ready()
         sides: dict[Any, dict[str, Any]] = {
             socketio.RedisManager: {"url": await world.redis()},
-            RoomcastManager: {"nodes": cluster.apis, "token": cluster.api_token},
+            RoomcastManager: {"nodes": cluster.apis, "channel": "bench", "token": cluster.api_token},
         }
         for mode in MODES:
             for manager, options in sides.items():

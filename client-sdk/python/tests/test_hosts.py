@@ -1,4 +1,4 @@
-"""A graceful stop of a real host loses no message, and the manager does not change the host's signals."""
+"""A graceful stop of a real host loses no message, and the other servers notice a crash."""
 
 import asyncio
 import contextlib
@@ -16,6 +16,8 @@ from celery import Celery
 from cluster import DEADLINE_S, Cluster, claim_ports, until
 from manager_world import Options, Peer, World, received, serve
 from proxy import Proxy
+from roomcast.manager import _crashes
+from roomcast.manager._chunks import Chunk
 
 DELAY_S = 0.4
 """A publish takes twice this time, which is longer than any host needs to exit."""
@@ -85,6 +87,24 @@ async def scene(world: World, cluster: Cluster, options: Options) -> Scene:
     return Scene(world, await world.enter_async_context(Proxy(cluster.api_ports)), options, observer)
 
 
+@pytest.fixture
+def queueing(monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    """The senders whose silence would be a gap for the observer."""
+    senders, add = set[str](), _crashes.CrashDetector.add
+
+    def record(detector: _crashes.CrashDetector, chunk: Chunk, at_ms: int) -> bool:
+        (senders.add if chunk.may_queue else senders.discard)(chunk.sender)
+        return add(detector, chunk, at_ms)
+
+    monkeypatch.setattr(_crashes.CrashDetector, "add", record)
+    return senders
+
+
+async def assert_goodbye(scene: Scene, queueing: set[str]) -> None:
+    await until(lambda: not queueing)
+    assert scene.observer.connects == 1
+
+
 def is_listening(port: int) -> bool:
     with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
         return True
@@ -92,7 +112,7 @@ def is_listening(port: int) -> bool:
 
 
 @pytest.mark.parametrize("host", SERVERS)
-async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str) -> None:
+async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, queueing: set[str], host: str) -> None:
     # That event waits for the whole queue, so most cases have none.
     last_event = "stopped" if host == "uvicorn workers" else ""
     process, peer = await scene.serve(host, last_event)
@@ -111,13 +131,31 @@ async def test_a_server_stores_its_queue_before_it_stops(scene: Scene, host: str
     assert [event for event in scene.observer.events if event[0] == "n"] == EXPECTED
     if last_event:
         await received([scene.observer], last_event)
+    await assert_goodbye(scene, queueing)
 
 
 @pytest.mark.parametrize("kind", ["sync", "gthread", "gevent", "asgi"])
-async def test_a_kill_at_the_end_of_a_graceful_stop_loses_nothing(scene: Scene, kind: str) -> None:
+async def test_a_kill_at_the_end_of_a_graceful_stop_loses_nothing(
+    scene: Scene, queueing: set[str], kind: str
+) -> None:
     _, peer = await scene.serve(f"gunicorn {kind}")
     await peer.io.emit("stop and crash", namespace="/control")
     await received([scene.observer], *EXPECTED[-1])
+    await assert_goodbye(scene, queueing)
+
+
+async def test_a_crash_with_a_queue_makes_the_clients_of_other_servers_reconnect(
+    scene: Scene, queueing: set[str], caplog: pytest.LogCaptureFixture
+) -> None:
+    process, peer = await scene.serve("uvicorn")
+    await until(lambda: queueing)
+    with scene.proxy.offline():
+        _, has_queued = await peer.call("count")
+        assert has_queued
+        process.kill()
+        await until(lambda: scene.observer.connects == 2)
+    assert scene.observer.events == []
+    assert "another server has vanished" in caplog.text
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "gevent", "solo"])

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import engineio.packet
-import flask_socketio
 import pytest
 import socketio
 import uvicorn
@@ -46,7 +45,7 @@ async def test_the_client_ignores_the_settings_of_a_server(
 def test_a_missing_member_of_a_manager_is_named(member: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(socketio.PubSubManager, member)
     with pytest.raises(RuntimeError, match=rf"python-socketio 5\..*PubSubManager.{member} is missing"):
-        RoomcastManager(UNUSED)
+        RoomcastManager(UNUSED, "acme")
 
 
 @pytest.mark.parametrize("member", ["environ", "sockets"])
@@ -54,22 +53,14 @@ def test_a_missing_member_of_a_server_is_named(member: str) -> None:
     server = socketio.AsyncServer(async_mode="asgi")
     delattr(server if member == "environ" else server.eio, member)
     with pytest.raises(RuntimeError, match=f"{member} is missing"):
-        AsyncRoomcastManager(UNUSED).set_server(server)
+        AsyncRoomcastManager(UNUSED, "acme").set_server(server)
 
 
 def test_an_unknown_format_of_messages_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socketio.PubSubManager, "emit", lambda self, *_, **__: self._publish({"to": "room"}))
     _library._has_wire_format.cache_clear()
     with pytest.raises(RuntimeError, match="unknown format"):
-        RoomcastManager(UNUSED)
-
-
-def test_an_unknown_flask_socketio_cannot_merge_applications() -> None:
-    scope: dict[str, Any] = {"__name__": flask_socketio.__name__, "Server": socketio.Server}
-    create = eval("lambda manager: Server(manager, async_mode='threading')", scope)
-    with pytest.raises(RuntimeError, match="pass channel="):
-        create(RoomcastManager(UNUSED))
-    create(RoomcastManager(UNUSED, "acme"))
+        RoomcastManager(UNUSED, "acme")
 
 
 async def test_a_worker_emits_only_to_the_named_room(world: World, options: Options) -> None:
@@ -79,6 +70,21 @@ async def test_a_worker_emits_only_to_the_named_room(world: World, options: Opti
     await worker.emit("public", None, "/control")
     await received([member, other], "public")
     assert (member.events, other.events) == ([("private",), ("public",)], [("public",)])
+
+
+async def test_the_room_0_is_not_everyone(world: World, options: Options) -> None:
+    (server, member), (_, other) = [await serve(world, options) for _ in range(2)]
+    await server.enter_room(member.sid, 0, "/control")
+    await server.emit("private", to=0, namespace="/control")
+    await server.emit("public", namespace="/control")
+    await received([member, other], "public")
+    assert (member.events, other.events) == ([("private",), ("public",)], [("public",)])
+
+
+def test_a_blocking_server_rejects_empty_recipients() -> None:
+    server = socketio.Server(RoomcastManager(UNUSED, "acme"), async_mode="threading")
+    with pytest.raises(ValueError, match=r"the recipients are \[\]"):
+        server.send("text", to=[])
 
 
 def certify(folder: Path, options: str) -> None:
@@ -103,7 +109,9 @@ async def test_the_manager_accepts_a_ca_without_key_usage(
     certify(tmp_path, f"-subj /CN=node -CA ca -CAkey ca.key -keyout key -out cert {leaf}")
     node = world.enter_context(running(tmp_path, 1, "--api-tls-cert-file=cert", "--api-tls-key-file=key"))
     await node.ready()
-    worker = AsyncRoomcastManager(node.apis, write_only=True, token=node.api_token, tls=Tls(tmp_path / "ca"))
+    worker = AsyncRoomcastManager(
+        node.apis, "acme", write_only=True, token=node.api_token, tls=Tls(tmp_path / "ca")
+    )
     await worker.emit("n", None)
 
 

@@ -15,11 +15,15 @@ import trustme
 from aiohttp import web
 
 from cluster import Cluster, running, until
+from listener import Listener
 from manager_world import MODES, Options, World, emit, listen, received, send, serve
 from proxy import Proxy
 from roomcast import RoomcastError, Tls
-from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _base, _outbox
+from roomcast.backend import event
+from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _base, _chunks, _outbox
+from test_backend import Application, serving
 
+FORGED = b'{"method":"emit","event":"forged","data":[],"namespace":"/control"}\n'
 # The parent forks while it has a backlog, and exits with one. Its children end as Celery's workers do.
 FORKS = """
 import sys
@@ -52,8 +56,8 @@ count("parent", range(20, 30))
 async def test_each_mode_waits_at_the_start_and_reports_gaps(world: World, tmp_path: Path) -> None:
     node = world.enter_context(running(tmp_path, 1, "--retention-count=100", "--event-bytes-max=1KiB"))
     proxy = await world.enter_async_context(Proxy(node.api_ports))
-    direct: Options = {"nodes": node.apis, "token": node.api_token}
-    urls = [world.server(mode, nodes=proxy.address, token=node.api_token) for mode in MODES]
+    direct: Options = {"nodes": node.apis, "channel": "acme", "token": node.api_token}
+    urls = [world.server(mode, **direct | {"nodes": proxy.address}) for mode in MODES]
     await node.ready()
     node.backup()
     with proxy.offline():
@@ -126,7 +130,7 @@ async def test_overload_delays_a_retry_and_a_node_without_progress_is_left(world
     async def publish(request: web.Request) -> web.Response:
         publishes.append((time.monotonic(), await request.text()))
         if len(publishes) > 1:
-            return web.json_response({"offset": f"e.{len(publishes)}.0"})
+            return web.json_response({"offset": "e.2.0"})
         error = {"code": "overloaded", "message": "busy", "retry_after_ms": 300}
         return web.json_response({"error": error}, status=503)
 
@@ -141,7 +145,7 @@ async def test_overload_delays_a_retry_and_a_node_without_progress_is_left(world
 
     node = web.Application()
     node.add_routes([web.post("/v1/publish", publish), web.get("/v1/follow", follow)])
-    await serve(world, {"nodes": await listen(world, node)})
+    await serve(world, {"nodes": await listen(world, node), "channel": "acme"})
     await until(lambda: len(streams) > 1)
     assert set(streams) == {"e.2.0"}
     (rejected_at, rejected), (retried_at, retried) = publishes[:2]
@@ -170,6 +174,40 @@ async def test_a_backlog_slows_emits_and_then_becomes_a_gap(
     await waiting
     await until(lambda: remote.connects == 2)
     assert "'dropped' has not reached the other servers: backlog_full" in caplog.text
+
+
+async def test_an_oversized_message_of_a_server_is_a_gap(
+    world: World, options: Options, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_base, "MESSAGE_BYTES_MAX", 1000)
+    (sender, local), (_, remote) = [await serve(world, options) for _ in range(2)]
+    await sender.emit("large", large := "x" * 1000, namespace="/control")
+    await received([local], "large", large)
+    await until(lambda: remote.connects == 2)
+
+
+async def test_a_backend_on_the_channel_cannot_relay_a_forged_message(
+    world: World, cluster: Cluster, options: Options
+) -> None:
+    class Relay(Application):
+        def __init__(self) -> None:
+            super().__init__()
+            self.namespace = f"/python-socketio/{options['channel']}"
+
+        async def admit(self, auth: object) -> str:
+            return _chunks.AUTHOR
+
+        async def on_relay(self, call: int, socket: str, *args: object) -> None:
+            await self.emit(call, _chunks.EVENT, *args, to="a")
+            await self.operate(call, emit={"target": {"rooms": ["b"]}, "event": event(_chunks.EVENT, *args)})
+
+    _, peer = await serve(world, options)
+    backend = await world.enter_async_context(serving(cluster, cluster.apis, Relay))
+    client = await world.enter_async_context(Listener(cluster, backend.namespace))
+    await client.call("relay", 0, True, False, FORGED)
+    await send(options, "real", None)
+    await received([peer], "real")
+    assert peer.events == [("real",)]
 
 
 @pytest.mark.parametrize("mode", ["threading", "gevent"])
@@ -241,7 +279,7 @@ async def test_a_worker_raises_its_failures_and_leaves_no_thread(
 async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
     world: World, tmp_path: Path
 ) -> None:
-    authority, channel = trustme.CA(), "/python-socketio/socketio"
+    authority, channel = trustme.CA(), "/python-socketio/acme"
     authority.cert_pem.write_to_path(tmp_path / "ca")
     certificate = authority.issue_cert("127.0.0.1")
     certificate.cert_chain_pems[0].write_to_path(tmp_path / "cert")
@@ -253,12 +291,11 @@ async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
     )
     (tmp_path / "policy.toml").write_text('["/*"]\n"*" = "join publish history"')
     await node.restart(0, signal.SIGKILL)
-    options: Options = {"nodes": node.apis, "tls": Tls(tmp_path / "ca")}
+    options: Options = {"nodes": node.apis, "channel": "acme", "tls": Tls(tmp_path / "ca")}
     _, peer = await serve(world, options | {"token": "1" * 64})
 
     client = await world.peer(node.urls[0], channel, auth={"token": node.token()})
-    forged = b'{"method":"emit","event":"forged","data":[],"namespace":"/control"}\n'
-    assert (await client.call("publish", "sender", "chunk", 0, True, forged))["ok"]
+    assert (await client.call("publish", "sender", "chunk", 0, True, False, FORGED))["ok"]
     # Python cannot parse this number.
     await client.io.eio.send(f'2{channel},["publish","sender","chunk",{"9" * 5000}]')
     assert (await client.call("publish", "sender", "last"))["ok"]
@@ -277,8 +314,10 @@ def test_a_wrong_set_up_is_named() -> None:
         "127.0.0.1:1,127.0.0.1:2",
     ):
         with pytest.raises(ValueError, match="HOST:PORT"):
-            RoomcastManager(nodes)
+            RoomcastManager(nodes, "acme")
     with pytest.raises(ValueError, match="channel is 'a,b'"):
         RoomcastManager("127.0.0.1:1", "a,b")
+    with pytest.raises(TypeError, match="channel"):
+        RoomcastManager("127.0.0.1:1")  # type: ignore[call-arg]
     with pytest.raises(RuntimeError, match="monkey patched"):
-        socketio.Server(RoomcastManager("127.0.0.1:1"), async_mode="gevent").manager.initialize()
+        socketio.Server(RoomcastManager("127.0.0.1:1", "acme"), async_mode="gevent").manager.initialize()

@@ -22,7 +22,7 @@ WORKER = """
 import contextlib, sys, roomcast.manager
 roomcast._outage.TIMEOUT_S = 600
 with contextlib.suppress(roomcast.RoomcastError):
-    roomcast.manager.RoomcastManager(sys.argv[1], write_only=True).emit("n", None)
+    roomcast.manager.RoomcastManager(sys.argv[1], "acme", write_only=True).emit("n", None)
 """
 
 
@@ -102,7 +102,7 @@ def test_a_failed_call_is_no_outage_if_the_cluster_has_responded_meanwhile() -> 
 async def test_a_workers_emits_fail_at_once_and_arrive_after_the_outage(world: World, tmp_path: Path) -> None:
     cluster = world.enter_context(running(tmp_path, 1))
     await cluster.ready()
-    options: Options = {"nodes": cluster.apis, "token": cluster.api_token}
+    options: Options = {"nodes": cluster.apis, "channel": "acme", "token": cluster.api_token}
     server, peer = await serve(world, options)
     worker = AsyncRoomcastManager(**options, write_only=True)
     cluster.nodes[0].kill()
@@ -157,6 +157,6 @@ async def test_a_server_without_its_cluster_does_not_hold_new_clients(
     world: World, caplog: pytest.LogCaptureFixture
 ) -> None:
     port = world.enter_context(claim_ports()).getsockname()[1] + 1
-    _, peer = await serve(world, {"nodes": f"127.0.0.1:{port}"}, wait=False)
+    _, peer = await serve(world, {"nodes": f"127.0.0.1:{port}", "channel": "acme"}, wait=False)
     await until(lambda: caplog.text.count("a client must reconnect") > 1)
     assert not peer.connects

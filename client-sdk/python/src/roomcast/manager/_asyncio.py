@@ -45,7 +45,8 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
         **options: Any,
     ) -> Any:
         """Early versions of python-socketio 5.11 ignore `to`, and would send the event to every client."""
-        return await super().emit(event, data, namespace, to or room, skip_sid, callback, **options)
+        room = _library.recipients(to, room, namespace)
+        return await super().emit(event, data, namespace, room, skip_sid, callback, **options)
 
     async def pre_connect(self, eio_sid: str, namespace: str) -> Any:
         return await super().pre_connect(eio_sid, namespace) if await self._admits(eio_sid) else None
@@ -69,12 +70,11 @@ class AsyncRoomcastManager(Base[asyncio.Event], AsyncPubSubManager):  # type: ig
 
     def _tracked(self, handle_request: Any) -> Any:
         async def handle(*args: object, **options: object) -> Any:
-            requests = self._requests
-            request = requests.begin()
+            request = self._begin_request()
             try:
                 return await handle_request(*args, **options)
             finally:
-                if requests.end(request):
+                if self._end_request(request):
                     await self._flush_after_last_request()
 
         return handle

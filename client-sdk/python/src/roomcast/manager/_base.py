@@ -5,10 +5,8 @@ import logging
 import os
 import re
 import time
-import warnings
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
-from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
 from .. import _outage
@@ -22,7 +20,7 @@ from ._library import BaseManager, Message
 from ._outbox import Outbox
 
 MESSAGE_BYTES_MAX = 32 << 20
-"""A larger message reaches only the clients of its own server."""
+"""A larger message reaches only the clients of its own server, and is a gap for the other servers."""
 CONNECT_WAIT_MAX_S = 10
 """How long a client waits for its server to start reading. Its transport is then closed, so it retries."""
 CONNECT_POLL_S = 0.1
@@ -32,7 +30,7 @@ _Event = TypeVar("_Event")
 
 
 def _namespace(channel: str) -> str:
-    if not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
+    if not isinstance(channel, str) or not re.fullmatch(r"[\w.:/#@-]{1,100}", channel, re.ASCII):
         raise ValueError(f"channel is {channel!r}; expected 1 to 100 letters, digits or any of _.:/#@-")
     return f"/python-socketio/{channel}"
 
@@ -44,7 +42,7 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
     def __init__(
         self,
         nodes: str | Iterable[str],
-        channel: str | None = None,
+        channel: str,
         write_only: bool = False,
         logger: logging.Logger | None = None,
         json: Any = None,
@@ -55,7 +53,7 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
     ) -> None:
         """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
 
-        The default `channel` is the one that Flask-SocketIO was given, or else `socketio`.
+        `channel` names the application. All of its processes use that name, and no other application does.
 
         After attempts have failed for `timeout` seconds, no caller waits for the cluster until it is back.
         Without a `timeout`, that takes 15 seconds, 2 seconds if no node accepts a connection, and no time
@@ -69,8 +67,6 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         token that is limited to the channel's namespace.
         """
         _library.check_managers()
-        self._has_own_channel = channel is not None
-        channel = "socketio" if channel is None else channel
         timeout = _outage.checked_timeout(timeout)
         self._channel = Channel(Endpoints(nodes, token, tls), _namespace(channel), timeout)
         # The keys are process IDs, because a forked process must not use its parent's state.
@@ -86,25 +82,20 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         super().set_server(server)
         if not self.write_only:
             _library.wrap_requests(server, self._tracked)
-        self._adopt_flask_channel()
+        _library.check_emits(server)
 
     def _tracked(self, handle_request: Any) -> Any:
         """Returns a request handler that counts its calls, and flushes at the end of the last one."""
         raise NotImplementedError
 
-    def _adopt_flask_channel(self) -> None:
-        """Applications would otherwise share the default channel."""
-        channel = _library.flask_channel(is_required=not self._has_own_channel)
-        if channel is None or channel == self.channel:
-            return
-        advice = f"move channel={channel!r} from SocketIO to every RoomcastManager of this application"
-        if not self._has_own_channel:
-            if self._outboxes or self._listening:
-                raise RuntimeError(f"RoomcastManager already uses the channel {self.channel!r}; {advice}")
-            self._channel = replace(self._channel, namespace=_namespace(channel))
-            self.channel = channel
-        # A worker's manager without a `SocketIO` cannot see the option.
-        warnings.warn(f"RoomcastManager uses the channel {self.channel!r}; {advice}", stacklevel=1)
+    def _begin_request(self) -> object:
+        request = self._requests.begin()
+        self._outbox.announce()
+        return request
+
+    def _end_request(self, request: object) -> bool:
+        """Returns whether the request was the last one."""
+        return self._requests.end(request, lambda: _library.has_clients(self.server))
 
     @property
     def host_id(self) -> str:
@@ -117,8 +108,10 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
 
     @property
     def _outbox(self) -> Outbox:
-        pid, outboxes = os.getpid(), self._outboxes
-        return outboxes.get(pid) or outboxes.setdefault(pid, Outbox(self._channel, self._get_logger()))
+        if outbox := self._outboxes.get(pid := os.getpid()):
+            return outbox
+        outbox = Outbox(self._channel, self._get_logger(), self._requests.may_queue_soon)
+        return self._outboxes.setdefault(pid, outbox)
 
     @property
     def _requests(self) -> OpenRequests:
@@ -134,10 +127,8 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         is_congested = outbox.is_congested
         outbox.put(self._encode(message))
         # This check follows the put, because the last request can end at any time.
-        if not self._requests.will_flush or (is_congested and not outbox.is_stalled):
-            return outbox.flush()
-        outbox.promise()
-        return None
+        may_return = self._requests.will_flush and (outbox.is_stalled or not is_congested)
+        return None if may_return and outbox.promise() else outbox.flush()
 
     def _admission_waits(self) -> Iterator[float]:
         """The times for which a new client waits for its server to start reading. It may hold a thread."""
@@ -163,6 +154,8 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
             raise RoomcastError("invalid", f"the message cannot be encoded as JSON: {error}") from error
         line = text.encode(errors="surrogatepass") if isinstance(text, str) else text
         if len(line) > MESSAGE_BYTES_MAX:
+            if not self.write_only:
+                self._outbox.drop()
             problem = f"the message has {len(line)} bytes; expected at most {MESSAGE_BYTES_MAX}"
             raise RoomcastError("too_large", problem)
         # In JSON, a line break can only be white space.

@@ -41,7 +41,8 @@ class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[mis
         **options: Any,
     ) -> Any:
         """Early versions of python-socketio 5.11 ignore `to`, and would send the event to every client."""
-        return super().emit(event, data, namespace, to or room, skip_sid, callback, **options)
+        room = _library.recipients(to, room, namespace)
+        return super().emit(event, data, namespace, room, skip_sid, callback, **options)
 
     def pre_connect(self, eio_sid: str, namespace: str) -> Any:
         return super().pre_connect(eio_sid, namespace) if self._admits(eio_sid) else None
@@ -61,14 +62,13 @@ class RoomcastManager(Base[threading.Event], PubSubManager):  # type: ignore[mis
 
     def _tracked(self, handle_request: Any) -> Any:
         def handle(*args: object, **options: object) -> Any:
-            requests = self._requests
-            request = requests.begin()
+            request = self._begin_request()
             try:
                 return handle_request(*args, **options)
             finally:
                 # The outbox logs a failure.
                 with contextlib.suppress(RoomcastError):
-                    if requests.end(request):
+                    if self._end_request(request):
                         self.flush()
 
         return handle

@@ -11,11 +11,13 @@ from dataclasses import dataclass
 from typing import Any, Self
 
 EVENT = "chunk"
+AUTHOR = "python-socketio"
+"""Only the API can name a sender without a socket, so a backend or webhook cannot relay a forged chunk."""
 
 PING = b"ping"
-"""A line that only tests the way through the cluster."""
+"""A line that only tests the way through the cluster, or carries its chunk's `may_queue`."""
 DROPPED = b"dropped"
-"""A line in place of messages that did not fit in their sender's backlog."""
+"""A line in place of messages that were too large, or did not fit in their sender's backlog."""
 
 SENDERS_MAX = 65_536
 """Beyond this number, a reader forgets the position of the sender that has been silent longest."""
@@ -33,6 +35,8 @@ class Chunk:
     position: int
     starts_line: bool
     data: bytes
+    may_queue: bool = False
+    """Whether the sender may hold later messages whose emits have returned."""
 
     def to_publish(self, namespace: str) -> dict[str, object]:
         return {
@@ -40,23 +44,25 @@ class Chunk:
             # A client cannot guess this random name, so it can neither join the room nor read its history.
             "rooms": [self.sender],
             "event": EVENT,
-            "args": [self.position, self.starts_line, {"_placeholder": True, "num": 0}],
+            "sender": {"identity": AUTHOR},
+            "args": [self.position, self.starts_line, self.may_queue, {"_placeholder": True, "num": 0}],
             "attachments": [base64.b64encode(self.data).decode()],
-            "key": f"{self.sender}-{self.position}-{len(self.data)}",
+            "key": f"{self.sender}-{self.position}-{len(self.data)}-{self.may_queue:d}",
         }
 
     @classmethod
     def from_event(cls, event: dict[str, Any]) -> Self | None:
-        """Returns None for an event of a client or of another program."""
+        """Returns None for an event of a client, a backend or another program."""
         match event:
             case {
                 "origin": "server",
+                "sender": {"identity": identity} as author,
                 "event": name,
                 "rooms": [sender],
-                "args": [int(position), bool(starts_line), *_],
+                "args": [int(position), bool(starts_line), may_queue, *_],
                 "attachments": [data],
-            } if name == EVENT:
-                return cls(sender, position, starts_line, base64.b64decode(data))
+            } if (name, identity) == (EVENT, AUTHOR) and not author.get("id"):
+                return cls(sender, position, starts_line, base64.b64decode(data), may_queue is True)
         return None
 
 
@@ -87,7 +93,7 @@ class Assembler:
         self._senders.move_to_end(sender)
         self._trim()
         if DROPPED in lines:
-            raise MessagesLost("the backlog of another process was full")
+            raise MessagesLost("another process has dropped a message")
         return [line for line in lines if line != PING]
 
     def _trim(self) -> None:

@@ -11,10 +11,14 @@ import functools
 import multiprocessing.util
 import os
 import signal
+import time
 from collections.abc import Callable
 
 from . import _library
-from ._outbox import unflushed
+from ._outbox import running
+
+POLL_GAP_MAX_S = 1
+"""A client on long-polling usually opens its next request within this time."""
 
 _has_begun = False
 
@@ -26,6 +30,7 @@ class OpenRequests:
         # Adding to a set and removing from it are atomic, so threads need no lock.
         self._open: set[object] = set()
         self._is_stopping: Callable[[], bool] | None = None
+        self._next_poll_by = 0.0
 
     def begin(self) -> object:
         _register_finalizer(os.getpid())
@@ -33,10 +38,13 @@ class OpenRequests:
         self._open.add(request := object())
         return request
 
-    def end(self, request: object) -> bool:
+    def end(self, request: object, has_clients: Callable[[], bool]) -> bool:
         """Returns whether the request was the last one."""
         self._open.discard(request)
-        return not self._open
+        if self._open:
+            return False
+        self._next_poll_by = time.monotonic() + POLL_GAP_MAX_S if has_clients() else 0.0
+        return True
 
     @property
     def is_stopping(self) -> bool:
@@ -44,8 +52,15 @@ class OpenRequests:
 
     @property
     def will_flush(self) -> bool:
+        return bool(self._open) and self._exits_gracefully()
+
+    def may_queue_soon(self) -> bool:
+        """Stays true between two polls, so that a poll does not cost two publishes."""
+        return (bool(self._open) or time.monotonic() < self._next_poll_by) and self._exits_gracefully()
+
+    def _exits_gracefully(self) -> bool:
         """Without a handler, SIGTERM ends the process at once. Python does not know handlers in C."""
-        return bool(self._open) and not self.is_stopping and callable(signal.getsignal(signal.SIGTERM))
+        return not self.is_stopping and callable(signal.getsignal(signal.SIGTERM))
 
 
 @atexit.register
@@ -53,7 +68,7 @@ def _flush() -> None:
     global _has_begun
     if not _has_begun:
         _has_begun = True
-        for outbox in unflushed():
+        for outbox in running():
             outbox.flush_at_exit()
 
 

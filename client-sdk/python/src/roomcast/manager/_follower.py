@@ -5,6 +5,7 @@ import json
 import logging
 from collections.abc import Iterator
 from concurrent.futures import Future
+from dataclasses import replace
 from typing import Any
 from urllib.parse import urlencode
 
@@ -12,6 +13,7 @@ from .. import _retry
 from .._results import RoomcastError
 from ._chunks import Assembler, Chunk, MessagesLost
 from ._connection import Channel, Connection
+from ._crashes import CrashDetector
 from ._outbox import Outbox
 
 LINE_BYTES_MAX = 8 << 20
@@ -32,7 +34,7 @@ class Follower:
     def batches(self) -> Iterator[Batch]:
         """No message that is emitted after the first batch is missed without a `MessagesLost`.
 
-        After a loss, reading continues at the present, because the clients reload their state anyway.
+        After a hole in the stream, reading continues at the present, because the clients reload anyway.
         """
         lost = None
         while not self._connection.stopped:
@@ -46,9 +48,7 @@ class Follower:
             try:
                 yield from self._follow()
             except MessagesLost as error:
-                text = "roomcast: messages of %s were lost, because %s; this server's clients must reconnect"
-                self._logger.error(text, self._namespace, error)
-                lost = error
+                lost = self._logged(error)
             finally:
                 self._connection.close()
 
@@ -56,19 +56,26 @@ class Follower:
         """Ends `batches` at the stream's next item."""
         self._connection.stopped = True
 
-    def _follow(self) -> Iterator[list[bytes]]:
-        assembler = Assembler()
+    def _logged(self, lost: MessagesLost) -> MessagesLost:
+        text = "roomcast: messages of %s may be lost, because %s; this server's clients must reconnect"
+        self._logger.error(text, self._namespace, lost)
+        return lost
+
+    def _follow(self) -> Iterator[Batch]:
+        assembler, crashes = Assembler(), CrashDetector()
         while not self._connection.stopped:
-            query = {"namespace": self._namespace, "after": self._offset, "lifecycle": "false"}
+            query = {"namespace": self._namespace, "all": "true", "after": self._offset, "lifecycle": "false"}
             try:
                 with self._connection.request(f"/v1/follow?{urlencode(query)}") as response:
-                    yield from self._read(response, assembler)
+                    yield from self._read(response, assembler, crashes)
             except MessagesLost:
                 raise
             except Exception as cause:  # noqa: BLE001 - the token function can raise anything
                 self._connection.pause(self._connection.failed(cause))
 
-    def _read(self, response: http.client.HTTPResponse, assembler: Assembler) -> Iterator[list[bytes]]:
+    def _read(
+        self, response: http.client.HTTPResponse, assembler: Assembler, crashes: CrashDetector
+    ) -> Iterator[Batch]:
         ping: Future[str] | None = None
         for number, (kind, item) in enumerate(_items(response)):
             if self._connection.stopped:
@@ -83,8 +90,15 @@ class Follower:
             if kind == b"event":
                 self._connection.succeeded()
                 ping, chunk = None, Chunk.from_event(item)
-                if chunk and chunk.sender != self._outbox.sender:
+                if not chunk:
+                    continue
+                if chunk.sender == self._outbox.sender:
+                    # This process's own chunks only advance the time.
+                    chunk = replace(chunk, may_queue=False)
+                else:
                     yield assembler.add(chunk)
+                if crashes.add(chunk, item["at"]):
+                    yield self._logged(MessagesLost("another server has vanished without a goodbye"))
             # A node that is cut off from its peers still sends marks, but a stored ping does not arrive.
             elif ping and ping.done() and not ping.exception():
                 raise RoomcastError("unavailable", "the node lags behind its cluster")

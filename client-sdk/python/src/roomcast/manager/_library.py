@@ -9,7 +9,7 @@ import functools
 import inspect
 import json
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sized
 from importlib import metadata
 from typing import Any
 
@@ -25,7 +25,6 @@ Message = dict[str, Any]
 
 HAS_PRE_CONNECT = hasattr(BaseManager, "pre_connect")
 """Before 5.18, a server registers a new client with `connect`."""
-FLASK_DEFAULT_CHANNEL = "flask-socketio"
 
 _MANAGER_MEMBERS = ("_publish", "_listen", "_thread", "_get_logger", "connect", "host_id")
 _SERVER_MEMBERS = ("environ", "packet_class.json", "eio.sockets", "eio.handle_request")
@@ -77,6 +76,42 @@ def reader(manager: Any) -> Any:
 def wrap_requests(server: Any, wrap: Callable[[Any], Any]) -> None:
     """Every WebSocket and every request of long-polling lasts as long as its call of this function."""
     server.eio.handle_request = wrap(server.eio.handle_request)
+
+
+def recipients(to: Any, room: Any, namespace: Any) -> Any:
+    """Returns the `room` of an emit. python-socketio takes any false `to`, such as [] or 0, for everyone."""
+    if namespace is not None and not namespace:
+        raise ValueError(f"namespace is {namespace!r}; expected a name, or None for '/'")
+    value = room if to is None else to
+    if isinstance(value, Sized) and not len(value):
+        raise ValueError(f"the recipients are {value!r}; expected at least one room, or None for everyone")
+    return value
+
+
+def check_emits(server: Any) -> None:
+    """The server discards a false `to` before it calls its manager, but passes any `room` on."""
+    emit = server.emit
+
+    def checked(
+        event: str,
+        data: Any = None,
+        to: Any = None,
+        room: Any = None,
+        skip_sid: Any = None,
+        namespace: Any = None,
+        *args: Any,
+        **more: Any,
+    ) -> Any:
+        return emit(event, data, None, recipients(to, room, namespace), skip_sid, namespace, *args, **more)
+
+    async def checked_async(*args: Any, **more: Any) -> Any:
+        return await checked(*args, **more)
+
+    server.emit = functools.wraps(emit)(checked_async if inspect.iscoroutinefunction(emit) else checked)
+
+
+def has_clients(server: Any) -> bool:
+    return not all(socket.closed for socket in list(server.eio.sockets.values()))
 
 
 def transports(server: Any) -> list[str]:
@@ -172,29 +207,6 @@ def _map(visit: Callable[[object], object], value: object) -> object:
     if isinstance(value, dict):
         return {key: visit(item) for key, item in value.items()}
     return [visit(item) for item in value] if isinstance(value, list) else value
-
-
-def flask_channel(*, is_required: bool) -> str | None:
-    """Returns the channel of the `SocketIO` that is creating its server, unless that is the default.
-
-    Flask-SocketIO passes `channel` only to the managers that it creates, and the server does not keep the
-    option. It is therefore visible only in the running `init_app`.
-    """
-    frames = [frame for frame in _callers() if frame.f_globals.get("__name__") == "flask_socketio"]
-    if not frames:
-        return None
-    # If the constructor got the manager, `init_app` has moved the option to a variable.
-    variables = frames[0].f_locals
-    options = getattr(variables.get("self"), "server_options", None)
-    if frames[0].f_code.co_name != "init_app" or options is None:
-        if not is_required:
-            return None
-        raise RuntimeError(
-            "RoomcastManager cannot find the channel of this version of Flask-SocketIO;"
-            " pass channel= to every RoomcastManager of this application"
-        )
-    channel: str | None = options.get("channel", variables.get("channel"))
-    return None if channel == FLASK_DEFAULT_CHANNEL else channel
 
 
 def stop_check() -> Callable[[], bool]:

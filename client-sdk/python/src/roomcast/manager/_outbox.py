@@ -1,4 +1,7 @@
-"""Publishes the messages of one process. Only one chunk is in flight, so a retry cannot reorder them."""
+"""Publishes the messages of one process. Only one chunk is in flight, so a retry cannot reorder them.
+
+An emit returns before its message is stored only while the other servers would notice a crash (`_crashes`).
+"""
 
 import json
 import logging
@@ -7,11 +10,13 @@ import secrets
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from typing import NamedTuple
 
 from .._http import RESPONSE_BYTES_MAX
 from .._results import RoomcastError
+from . import _crashes
 from ._chunks import DROPPED, PING, Chunk
 from ._connection import Channel, Connection
 
@@ -25,7 +30,10 @@ BACKLOG_BYTES_MAX = 128 << 20
 DELAY_REPORT_S = 30
 """An error is logged if messages wait this long while the cluster accepts some, as under a rate limit."""
 LINGER_S = 0.2
-"""The thread ends after this idle time, so an application need not close a manager."""
+"""The thread ends after this idle time, so an application need not close a manager.
+
+While the process may queue, the thread stays, and checks that condition at this interval.
+"""
 
 
 class _Waiter(NamedTuple):
@@ -36,18 +44,19 @@ class _Waiter(NamedTuple):
 
 
 class Outbox:
-    def __init__(self, channel: Channel, logger: logging.Logger) -> None:
+    def __init__(self, channel: Channel, logger: logging.Logger, may_queue: Callable[[], bool]) -> None:
         self.sender = secrets.token_urlsafe(15)
         self._pid = os.getpid()
         self._namespace = channel.namespace
         self._logger = logger
+        self._may_queue = may_queue
         self._connection = Connection(channel, logger, "publishing to")
         self._chunk_bytes = CHUNK_BYTES_MAX
         # Outlives the thread, so that a delayed attempt and its retry have the same idempotency key.
         self._in_flight: Chunk | None = None
         # A stream position, and the time at which it had been queued.
         self._timed = 0, 0.0
-        self._promised_end = 0
+        self._sent_at = 0.0
         # Guards all the fields after it.
         self._changed = threading.Condition()
         self._backlog = bytearray()
@@ -55,6 +64,9 @@ class Outbox:
         self._position = 0
         self._starts_line = True
         self._last_message_end = 0
+        self._promised_end = 0
+        # The `may_queue` of the last stored chunk, and of the last chunk that was sent.
+        self._stored_mark = self._sent_mark = False
         self._is_dropping = False
         self._waiters: deque[_Waiter] = deque()
 
@@ -72,21 +84,43 @@ class Outbox:
 
     @property
     def is_unflushed(self) -> bool:
-        return self._pid == os.getpid() and self._position < self._last_message_end
+        return self._position < self._last_message_end
+
+    @property
+    def is_inherited(self) -> bool:
+        return self._pid != os.getpid()
+
+    @property
+    def _is_watched(self) -> bool:
+        """Whether the other servers may take this process's silence for a crash."""
+        return self._stored_mark or self._sent_mark
+
+    def announce(self) -> None:
+        """Tells the other servers in the background that this process may queue."""
+        if not self._sent_mark and self._may_queue():
+            with self._changed:
+                self._backlog += b"" if self._backlog else PING + b"\n"
+            self._wake()
 
     def put(self, message: bytes) -> None:
         """Queues a line, or raises if the backlog is full."""
         with self._changed:
             if len(self._backlog) + len(message) > BACKLOG_BYTES_MAX:
-                if not self._is_dropping:
-                    self._backlog += DROPPED + b"\n"
-                    self._last_message_end = self._position + len(self._backlog)
-                    self._is_dropping = True
+                self.drop()
                 text = f"the message was dropped, because the backlog has reached {BACKLOG_BYTES_MAX} bytes"
                 raise RoomcastError("backlog_full", text)
             self._backlog += message + b"\n"
             self._is_dropping = False
             self._last_message_end = self._position + len(self._backlog)
+        self._wake()
+
+    def drop(self) -> None:
+        """Makes the other processes see a gap in place of a message."""
+        with self._changed:
+            if not self._is_dropping:
+                self._backlog += DROPPED + b"\n"
+                self._last_message_end = self._position + len(self._backlog)
+                self._is_dropping = True
         self._wake()
 
     def ping(self) -> Future[str]:
@@ -98,17 +132,26 @@ class Outbox:
         return stored
 
     def flush(self, *, is_patient: bool = False) -> Future[str] | None:
-        """Completes when the queued messages are stored. They stay queued if it fails."""
+        """Completes when the queued messages are stored. They stay queued if it fails.
+
+        A process that has stopped queueing also waits until the other servers can know that.
+        """
         with self._changed:
+            if self._is_watched and not self._may_queue():
+                self._backlog += PING + b"\n"
+                self._last_message_end = self._position + len(self._backlog)
             if self._position >= self._last_message_end:
                 return None
             stored = self._watch(is_patient=is_patient)
         self._wake()
         return stored
 
-    def promise(self) -> None:
-        """Notes that a caller will not learn whether the messages so far are stored."""
-        self._promised_end = self._last_message_end
+    def promise(self) -> bool:
+        """Returns whether a caller may leave the messages so far in the queue, and notes that it does."""
+        with self._changed:
+            if is_announced := self._stored_mark and self._sent_mark:
+                self._promised_end = self._last_message_end
+            return is_announced
 
     def flush_at_exit(self) -> None:
         """Only promised messages delay an exit in an outage. The host may need a new worker."""
@@ -145,7 +188,8 @@ class Outbox:
             self._run(gives_up=True)
 
     def _run(self, *, gives_up: bool = False) -> None:
-        while not self._connection.stopped and (chunk := self._in_flight or self._next_chunk()):
+        # A greenlet can be forked while it waits for the next chunk.
+        while (chunk := self._in_flight or self._next_chunk()) and not self._connection.stopped:
             self._in_flight = chunk
             try:
                 with self._connection.request("/v1/publish", chunk.to_publish(self._namespace)) as response:
@@ -172,7 +216,7 @@ class Outbox:
             self._timed = self._position + len(self._backlog), now
 
     def _retries(self, error: RoomcastError, *, gives_up: bool) -> bool:
-        """Releases the waiters of a stalled outbox, and pauses. A ping without a waiter is not retried."""
+        """Releases the waiters of a stalled outbox, and pauses. A ping is retried only if it is needed."""
         with self._changed:
             waiters, self._waiters = self._waiters, deque()
             for waiter in waiters:
@@ -182,23 +226,30 @@ class Outbox:
                     self._waiters.append(waiter)
         self._connection.pause(error)
         with self._changed:
-            if self._waiters or (self._position < self._last_message_end and not gives_up):
+            is_needed = self.is_unflushed or self._is_watched
+            if self._waiters or (is_needed and not gives_up):
                 return True
             _RUNNING.discard(self)
             return False
 
     def _next_chunk(self) -> Chunk | None:
         with self._changed:
-            if not self._changed.wait_for(lambda: self._backlog, LINGER_S):
-                _RUNNING.discard(self)
-                return None
+            while not self._changed.wait_for(lambda: self._backlog, LINGER_S):
+                if not self._is_watched:
+                    _RUNNING.discard(self)
+                    return None
+                if not self._may_queue() or time.monotonic() - self._sent_at >= _crashes.HEARTBEAT_S:
+                    self._backlog += PING + b"\n"
             data = bytes(self._backlog[: self._chunk_bytes])
-            return Chunk(self.sender, self._position, self._starts_line, data)
+            self._sent_mark = self._may_queue() or self._position + len(data) < self._promised_end
+            self._sent_at = time.monotonic()
+            return Chunk(self.sender, self._position, self._starts_line, data, self._sent_mark)
 
     def _advance(self, chunk: Chunk, offset: str) -> None:
         with self._changed:
             del self._backlog[: len(chunk.data)]
             self._position += len(chunk.data)
+            self._stored_mark = chunk.may_queue
             self._starts_line = chunk.data.endswith(b"\n")
             while self._waiters and self._waiters[0].position <= self._position:
                 self._waiters.popleft().stored.set_result(offset)
@@ -212,5 +263,5 @@ def _still_queued(error: RoomcastError) -> RoomcastError:
 _RUNNING: set[Outbox] = set()
 
 
-def unflushed() -> list[Outbox]:
-    return [outbox for outbox in _RUNNING.copy() if outbox.is_unflushed]
+def running() -> list[Outbox]:
+    return [outbox for outbox in _RUNNING.copy() if not outbox.is_inherited]
