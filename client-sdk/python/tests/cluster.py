@@ -26,11 +26,15 @@ __all__ = ["DEADLINE_S", "ROOT", "Cluster", "claim_ports", "running", "until"]
 ROOT = Path(__file__).resolve().parents[3]
 DEADLINE_S = 60
 CLOCK_SKEW_S = 30
+AUDIENCE = "tests"
 POLICY = """
 ["/test-*"]
-"room*" = "join publish history sender"
+"room*" = { allow = "join publish history sender", except = true }
 "live" = "join"
 "team:{teams}" = "join publish history"
+
+["/"]
+"room*" = "join"
 """
 
 
@@ -43,7 +47,8 @@ async def until(condition: Callable[[], object]) -> None:
 class Cluster:
     def __init__(self, folder: Path, nodes: list[Node]) -> None:
         self.folder, self.nodes = folder, nodes
-        self.api_token, self.secret = (folder / "tokens").read_text(), (folder / "secret").read_text()
+        self.api_token = (folder / "tokens").read_text().split()[-1]
+        self.secret = (folder / "secret").read_text()
         self.ports = [node.client_port for node in nodes]
         self.urls = [f"http://127.0.0.1:{port}" for port in self.ports]
         self.api_ports = [node.api_port for node in nodes]
@@ -83,8 +88,11 @@ class Cluster:
         await self.ready()
 
     def token(self, valid_s: int = 3600, **claims: object) -> str:
-        expiry = int(time.time()) + valid_s - CLOCK_SKEW_S
-        return jwt.encode({"sub": "ada", "exp": expiry, **claims}, self.secret)
+        now = int(time.time())
+        expiry = now + valid_s - CLOCK_SKEW_S
+        # A restore in this very second must not revoke the token.
+        times = {"iat": min(now + 1, expiry - 1), "exp": expiry}
+        return jwt.encode({"sub": "ada", "aud": AUDIENCE, **times, **claims}, self.secret)
 
     def publisher(self, namespace: str) -> AsyncPublisher:
         return AsyncPublisher(self.apis, namespace=namespace, token=self.api_token, timeout=DEADLINE_S)
@@ -98,17 +106,18 @@ class Cluster:
             return await reply.json()
 
     async def end_sessions(self, namespace: str) -> None:
-        await self.post("/v1/disconnect-sockets", namespace=namespace)
+        await self.post("/v1/disconnect-sockets", namespace=namespace, all=True)
 
 
 @contextlib.contextmanager
 def running(folder: Path, size: int, *flags: str) -> Iterator[Cluster]:
-    files = {"tokens": secrets.token_hex(32), "secret": secrets.token_hex(32), "policy.toml": POLICY}
+    tokens = f"tests all 0{secrets.token_hex(32)}"
+    files = {"tokens": tokens, "secret": secrets.token_hex(32), "policy.toml": POLICY}
     for name, text in files.items():
         (folder / name).write_text(text)
     common = (
-        "serve --groups 1 --api-token-file tokens --jwt-secret-file secret --jwt-recheck 1s"
-        " --policy-file policy.toml --backend-policies /backend-*=wait"
+        f"serve --groups 1 --api-token-file tokens --jwt-secret-file secret --jwt-audience {AUDIENCE}"
+        " --policy-file policy.toml --backend-policies /backend-*=wait,/python-socketio//test-*=wait"
     )
     with Node.cluster(folder, size, [os.environ["ROOMCAST_BIN"], *common.split(), *flags], env={}) as nodes:
         yield Cluster(folder, nodes)

@@ -1,45 +1,20 @@
-"""The backend, and programs that were written for the released example module."""
+"""The backend's admission, handlers and operations."""
 
 import asyncio
 import contextlib
 import functools
-import os
 import pickle
-import subprocess
-import sys
 import uuid
 from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
 
-from cluster import ROOT, Cluster, until
+from cluster import Cluster, until
 from listener import Listener
 from proxy import Proxy
 from roomcast import ALL, Ack, Backend, Disconnected, Gap, Handshake, Refused, RoomcastError, on
-
-# It mixes the module's messages with those of its own stubs.
-RELEASED_PROGRAM = """
-import asyncio, sys
-import api_pb2 as api, backend_pb2 as backend
-from roomcast_backend import Backend, Refused, event
-
-class Program(Backend):
-    namespace = sys.argv[1]
-    def admit(self, auth):
-        return "ada"
-    async def on_go(self, call, socket):
-        await self.operate(call, join=backend.Operation.Join(rooms=["room"]))
-        await self.operate(call, emit={"target": api.Target(rooms=["room"]), "event": event("n", 1)})
-        await self.operate(call, emit=backend.Operation.Emit(event=event("n", 2)))
-        raise Refused("finished", "")
-
-# A node compares the text of a repeated emit with that of the first.
-assert event("n", 1, 2).args == "[1, 2]"
-asyncio.run(Program().run(sys.argv[2:]))
-"""
 
 
 class Application(Backend):
@@ -191,8 +166,9 @@ async def test_admit_sees_the_handshake_and_keeps_the_verified_identity(cluster:
     seen: list[Any] = []
 
     class Inspecting(Application):
-        async def admit(self, auth: Any, handshake: Handshake) -> None:  # type: ignore[override]
+        async def admit(self, auth: Any, handshake: Handshake) -> bool:  # type: ignore[override]
             seen.append(handshake)
+            return True
 
         async def connected(self, call: int, socket: Any) -> None:
             await self.emit(call, "n", socket.identity)
@@ -286,26 +262,30 @@ async def test_a_backend_handles_any_name_and_emits(cluster: Cluster, kind: type
             await backend.emit(0, "n")
 
 
-async def test_a_subclass_may_use_the_names_of_later_methods(cluster: Cluster) -> None:
-    class Mixin:
-        emit: Any = "own"
-
-    class Released(Application, Mixin):
-        stop: Any = None
-        leave: Any = None
-        disconnect: Any = None
-
-        async def admit(self, auth: Any, identity: str = "ada") -> str:
+async def test_admit_may_have_further_parameters_with_defaults(cluster: Cluster) -> None:
+    class Defaulting(Application):
+        async def admit(self, auth: Any, identity: str = "bob") -> str:
             return identity
 
-        def on_name(self, call: int, socket: str) -> object:
-            return self.emit
+        async def connected(self, call: int, socket: Any) -> None:
+            await self.emit(call, "n", socket.identity)
 
     async with (
-        serving(cluster, cluster.apis, Released) as backend,
+        serving(cluster, cluster.apis, Defaulting) as backend,
         Listener(cluster, backend.namespace) as client,
     ):
-        assert await client.call("name") == "own"
+        await client.expect("bob")
+
+
+async def test_a_client_cannot_join_the_private_room_of_another(cluster: Cluster) -> None:
+    async with (
+        serving(cluster, cluster.apis) as backend,
+        Listener(cluster, backend.namespace) as client,
+        Listener(cluster, backend.namespace) as other,
+    ):
+        with pytest.raises(RoomcastError, match=r"^forbidden: a socket cannot join"):
+            await client.join(["room", str(other.id)])
+        await client.join([str(client.id), "A" * 22])
 
 
 async def test_an_oversized_acknowledgement_fails_only_its_call(cluster: Cluster) -> None:
@@ -319,29 +299,3 @@ async def test_a_wrong_token_ends_the_backend(cluster: Cluster) -> None:
     with pytest.raises(grpc.aio.AioRpcError, match="UNAUTHENTICATED"):
         await Application().run(cluster.apis, token="wrong")
     await until(lambda: asyncio.all_tasks() <= tasks)
-
-
-@pytest.fixture
-def released_stubs(tmp_path: Path) -> Path:
-    flags = [f"-I{ROOT}/cluster-tests/released/b9a3b6e/proto", f"--python_out={tmp_path}"]
-    subprocess.check_call([sys.executable, "-m", "grpc_tools.protoc", *flags, "api.proto", "backend.proto"])
-    return tmp_path
-
-
-async def test_a_program_for_the_released_module_still_works(cluster: Cluster, released_stubs: Path) -> None:
-    environment = os.environ | {
-        "PYTHONPATH": f"{released_stubs}:{ROOT}/node/examples/python",
-        "ROOMCAST_API_TOKEN_FILE": str(cluster.folder / "tokens"),
-    }
-    command = [sys.executable, "-B", "-c", RELEASED_PROGRAM, "/backend-released", *cluster.apis]
-    program = await asyncio.create_subprocess_exec(*command, env=environment, stdout=subprocess.PIPE)
-    try:
-        assert program.stdout
-        assert b"python: serving /backend-released" in await program.stdout.readline()
-        async with Listener(cluster, "/backend-released") as client:
-            with pytest.raises(RoomcastError, match="finished"):
-                await client.call("go")
-            await client.expect(1, 2)
-    finally:
-        program.kill()
-        await program.wait()

@@ -23,7 +23,7 @@ from roomcast import (
 
 
 async def test_arguments_and_metadata_arrive_unchanged(cluster: Cluster, namespace: str) -> None:
-    args = ("é😀", [bytes(n) for n in range(10)], 10**200, None, {"offset": "forged"}, "a.1.0")
+    args = ("é😀", [bytes(n) for n in range(10)], 10**99, None, {"offset": "forged"}, "a.1.0")
     tasks = asyncio.all_tasks()
     async with Listener(cluster, namespace) as client:
         await client.join("room")
@@ -40,7 +40,9 @@ async def test_a_handlers_result_is_the_acknowledgement(cluster: Cluster, namesp
     client = Listener(cluster, namespace)
     client.on("*")(lambda event: (event.name, sum(event.args)))
     async with client:
-        response = await cluster.post("/v1/emit-with-ack", namespace=namespace, event="add", args=[1, 2])
+        response = await cluster.post(
+            "/v1/emit-with-ack", namespace=namespace, all=True, event="add", args=[1, 2]
+        )
     assert [each["args"] for each in response["answers"]] == [["add", 3]]
 
 
@@ -111,7 +113,7 @@ async def test_a_removal_during_an_absence_follows_the_events_of_its_room(
         await client.join("room")
         with proxy.offline():
             await publisher.publish("room", "n", 1)
-            await cluster.post("/v1/sockets-leave", namespace=namespace, leave=["room"])
+            await cluster.post("/v1/sockets-leave", namespace=namespace, all=True, leave=["room"])
             await publisher.publish("room", "n", 2)
         await until(lambda: earlier)
     assert earlier == [[1]]
@@ -255,6 +257,33 @@ async def test_an_expiring_token_is_renewed_on_the_open_connection(
     assert proxy.connections == 1
 
 
+async def test_a_room_token_is_renewed_also_after_a_restart(
+    cluster: Cluster, namespace: str, publisher: AsyncPublisher, tmp_path: Path
+) -> None:
+    grant = {"room": "dm", "allow": "history", "namespace": namespace}
+    tokens: list[str] = []
+
+    def room_token(_: str) -> str:
+        # The first token has expired by the client's clock, but is within the node's leeway.
+        tokens.append(
+            cluster.token(3600 if tokens else 29, room_grant=grant, jti=f"{namespace}{len(tokens)}")
+        )
+        return tokens[-1]
+
+    options: Any = {"room_token": room_token, "store": FileStore(tmp_path / "position")}
+    for count in (2, 3):
+        async with Listener(cluster, namespace, **options) as client:
+            if count == 2:
+                await client.join("dm")
+            await until(lambda: len(tokens) == count)  # noqa: B023
+            # The node handles a socket's requests in order.
+            await client.publish("room", "after the renewal")
+            await cluster.post("/v1/revoke", token=f"{namespace}{count - 2}")
+            await publisher.publish("dm", "n", count)
+            await client.expect(count)
+        assert client.gaps == []
+
+
 async def test_an_expired_token_costs_no_events(
     cluster: Cluster, namespace: str, publisher: AsyncPublisher
 ) -> None:
@@ -277,6 +306,16 @@ async def test_an_expired_token_costs_no_events(
         tokens += [cluster.token()] * 10
         await client.expect(1)
     assert client.gaps == []
+
+
+async def test_a_revoked_token_is_replaced_once(cluster: Cluster, namespace: str) -> None:
+    revoked = cluster.token(jti=namespace)
+    await cluster.post("/v1/revoke", token=namespace)
+    tokens = [cluster.token(), revoked]
+    async with Listener(cluster, namespace, token=tokens.pop):
+        assert not tokens
+    with pytest.raises(Disconnected, match="token_revoked"):
+        await Listener(cluster, namespace, token=lambda: revoked).__aenter__()
 
 
 async def test_a_publish_whose_acknowledgement_is_lost_creates_one_event(

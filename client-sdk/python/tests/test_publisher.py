@@ -152,13 +152,37 @@ async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeyp
     assert raised.value.code == "overloaded"
 
 
+@pytest.mark.parametrize("kind", [Publisher, AsyncPublisher])
+async def test_a_retry_states_its_age_only_after_an_unknown_outcome(kind: Any) -> None:
+    codes = ["key_expired", "overloaded", "unknown_outcome", "overloaded"]
+    ages: list[int] = []
+
+    async def reject(request: bytes, context: Any) -> None:
+        ages.append(api.PublishRequest.FromString(request).age_ms)
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "failed", (("roomcast-code", codes.pop()),))
+
+    async def publish(node: str) -> None:
+        if kind is AsyncPublisher:
+            async with kind(node, timeout=DEADLINE_S) as publisher:
+                await publisher.publish("a", "n")
+        else:
+            with kind(node, timeout=DEADLINE_S) as publisher:
+                await asyncio.to_thread(publisher.publish, "a", "n")
+
+    async with grpc_node(reject) as node:
+        with pytest.raises(PublishError, match=r"^unknown_outcome.*key_expired"):
+            await publish(node)
+    assert 0 == ages[0] == ages[1] < ages[2] < ages[3]
+
+
 async def test_text_is_sent_as_utf_8(cluster: Cluster, namespace: str, publisher: AsyncPublisher) -> None:
     text = "я" * 200_000 + "😀\\\ud83d"
     async with Listener(cluster, namespace) as client:
         await client.join("room")
         await publisher.publish("room", "n", text)
         await client.publish("room", "n", [text])
-        await client.expect(text, [text])
+        # The node replaces a client's lone surrogate, which some libraries cannot receive.
+        await client.expect(text, [text.replace("\ud83d", "\ufffd")])
 
 
 async def test_numbers_that_json_lacks_become_null(

@@ -12,7 +12,8 @@ from roomcast.client import _socket
 
 NOTICES = ["session", "disconnect", "reconnect", "gap", "left", "token_expiring"]
 NAMES = ["n", "__disconnect_final", *(f"roomcast:{name}" for name in NOTICES)]
-VALUES = [None, 10**200, "a.1.0", b"photo", {"rooms": ["room"]}, {"offset": None, "reason": "taken_over"}]
+PORTABLE_VALUES = [None, "a.1.0", b"photo", {"rooms": ["room"]}, {"offset": None, "reason": "taken_over"}]
+VALUES = [10**200, *PORTABLE_VALUES]
 
 
 def nested(levels: int) -> Any:
@@ -35,7 +36,9 @@ async def test_generated_events_and_pages_arrive(
             if pick([False, True]):
                 offsets.append((await publisher.publish("room", pick(NAMES), *args)).offset)
             else:
-                offsets.append((await sender.publish("room", "n", *args)).offset)
+                # A client may publish only events that every library can receive.
+                portable = [pick(PORTABLE_VALUES), nested(pick([0, 58])), *range(pick([0, 95]))]
+                offsets.append((await sender.publish("room", "n", *portable)).offset)
         await until(lambda: len(events) == len(offsets))
         page, read = {"offset": None, "more": True}, []
         while page["more"]:

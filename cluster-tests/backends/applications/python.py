@@ -18,6 +18,8 @@ async def query(step):
 
 
 class Application(Backend):
+    namespace = "/"
+
     async def admit(self, auth):
         if not await query(f"admit {auth['name']}"):
             raise Refused("forbidden", "not welcome")

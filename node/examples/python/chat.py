@@ -27,9 +27,9 @@ class Chat(Backend):
         super().__init__()
         self.identities: dict[str, str] = {}  # By socket; told anew when sockets are bound to us.
 
-    def admit(self, auth: Any, handshake: Handshake) -> str | None:
+    def admit(self, auth: Any, handshake: Handshake) -> str | bool:
         if handshake.claims:
-            return None  # The client keeps the identity of its verified token.
+            return True  # The client keeps the identity of its verified token.
         name = auth.get("identity")
         if isinstance(name, str) and NAME.fullmatch(name):
             return name

@@ -15,8 +15,15 @@ def names(what: str, value: str | Iterable[str], *, may_be_empty: bool = False) 
 
 
 def namespace(value: str) -> str:
-    if not value.startswith("/") or "," in value:
+    if not isinstance(value, str) or not value.startswith("/") or "," in value:
         raise ValueError(f"namespace is {value!r}; expected a leading slash and no comma, as in '/chat'")
+    return value
+
+
+def key(value: str | None) -> str | None:
+    """Unrelated events would otherwise share the empty key, or lose their protection against a retry."""
+    if value == "":
+        raise ValueError("key is empty; expected a text that identifies the event, or None")
     return value
 
 

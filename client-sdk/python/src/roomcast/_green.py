@@ -118,12 +118,13 @@ def _body(request: api.PublishRequest) -> bytes:
     """Keeps the text of the arguments, so that an idempotency key also matches over gRPC."""
     fields = {
         "namespace": request.namespace,
+        "all": request.target.all,
         "rooms": list(request.target.rooms),
         "except": list(getattr(request.target, "except")),
         "attachments": [base64.b64encode(each).decode() for each in request.event.attachments],
         "key": request.key,
+        "age_ms": request.age_ms,
     }
-    # Strict mode rejects an empty list of rooms.
     text = json.dumps(
         {"event": request.event.name} | {name: value for name, value in fields.items() if value}
     )

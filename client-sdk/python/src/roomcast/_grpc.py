@@ -70,11 +70,11 @@ class Endpoints:
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Reads the token at each call, so that it can be rotated."""
         token = self._token() if callable(self._token) else self._token
-        if token is None:
+        if self._token is None:
             if not (path := os.environ.get("ROOMCAST_API_TOKEN_FILE")):
                 return ()
             token = _first_token(Path(path))
-        if not re.fullmatch(r"[!-~]+", token.strip()):
+        if not isinstance(token, str) or not re.fullmatch(r"[!-~]+", token.strip()):
             raise ValueError("the API token is invalid; expected printable ASCII without spaces")
         return (("authorization", f"Bearer {token.strip()}"),)
 

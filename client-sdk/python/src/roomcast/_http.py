@@ -42,7 +42,7 @@ def connection(node: str, tls: Tls | None, timeout: float) -> http.client.HTTPCo
 
 
 def headers(endpoints: Endpoints) -> dict[str, str]:
-    return {"content-type": "application/json", "roomcast-fields": "all", **dict(endpoints.metadata())}
+    return {"content-type": "application/json", **dict(endpoints.metadata())}
 
 
 def response(opened: http.client.HTTPConnection) -> http.client.HTTPResponse:

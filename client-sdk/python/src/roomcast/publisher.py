@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import enum
+import math
 import os
 import random
 import time
@@ -38,13 +39,18 @@ ALL: Final = _Target.ALL
 """Addresses the whole namespace. An empty list of rooms is an error, so it cannot do so by accident."""
 
 
+def _target(what: str, rooms: str | Iterable[str] | _Target, exclude: str | Iterable[str]) -> dict[str, Any]:
+    selection = {"all": True} if rooms is ALL else {"rooms": _checks.names(what, rooms)}
+    return {**selection, "except": _checks.names("exclude", exclude, may_be_empty=True)}
+
+
 class _Attempts:
     """The retry state of one publish."""
 
     def __init__(
         self, request: api.PublishRequest, endpoints: Endpoints, timeout: float | None, attempt_timeout: float
     ) -> None:
-        self.request = request
+        self._request = request
         self._key = request.key
         if request.ByteSize() > MESSAGE_BYTES_MAX:
             raise PublishError("too_large", f"the request exceeds {MESSAGE_BYTES_MAX} bytes", self._key)
@@ -54,11 +60,27 @@ class _Attempts:
         self._attempt_min = min(_ATTEMPT_MIN_S, timeout or _ATTEMPT_MIN_S)
         self._delays = _retry.delays()
         self._started_at = time.monotonic()
-        self.may_be_applied = False
+        self._attempt_at = self._started_at
+        self._uncertain_since: float | None = None
         try:
             self._is_probe = self._breaker.admit()
         except RoomcastError as error:
             raise _retry.publish_error(error, self._key, may_be_applied=False) from None
+
+    def begin(self) -> api.PublishRequest:
+        """A retry states its age, so that a node that may have forgotten the key publishes no duplicate."""
+        self._attempt_at = time.monotonic()
+        if self._uncertain_since is not None:
+            self._request.age_ms = max(1, math.ceil((self._attempt_at - self._uncertain_since) * 1000))
+        return self._request
+
+    @property
+    def may_be_applied(self) -> bool:
+        return self._uncertain_since is not None
+
+    def note_outcome(self, *, is_unknown: bool) -> None:
+        if is_unknown and self._uncertain_since is None:
+            self._uncertain_since = self._attempt_at
 
     def timeout(self) -> float:
         left = max(self._failures.deadline - time.monotonic(), self._attempt_min)
@@ -72,7 +94,7 @@ class _Attempts:
         """Returns the delay before the next attempt, or raises the final error."""
         failures, now = self._failures, time.monotonic()
         failures.add(error)
-        self.may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
+        self.note_outcome(is_unknown=error.code in _retry.OUTCOME_UNKNOWN)
         if not _outage.is_sign(error):
             self._breaker.responded()
             self._is_probe = False
@@ -116,7 +138,7 @@ class _Base(Generic[_Channel]):
         timeout: float | None = None,
         attempt_timeout: float = 5,
     ) -> None:
-        """Connects at the first publish. `timeout` must be shorter than the cluster's `key_window`.
+        """Connects at the first publish.
 
         - `token`: an API token, or a function that returns one. The default is the first token in the file
           that `ROOMCAST_API_TOKEN_FILE` names.
@@ -152,12 +174,9 @@ class _Base(Generic[_Channel]):
     ) -> _Attempts:
         request = api.PublishRequest(
             namespace=self._namespace,
-            target={
-                "rooms": [] if rooms is ALL else _checks.names("rooms", rooms),
-                "except": _checks.names("exclude", exclude, may_be_empty=True),
-            },
+            target=_target("rooms", rooms, exclude),
             event=api.Event(name=event, **_payload.encode(args)),
-            key=uuid.uuid4().hex if key is None else key,
+            key=_checks.key(key) or uuid.uuid4().hex,
         )
         return _Attempts(request, self._endpoints, self._timeout, self._attempt_timeout)
 
@@ -169,7 +188,7 @@ class _Base(Generic[_Channel]):
     def _call(self, channel: Any, attempts: _Attempts) -> Any:
         metadata = self._endpoints.metadata()
         method = channel.unary_unary(_METHOD, response_deserializer=api.PublishResponse.FromString)
-        return method(attempts.request.SerializeToString(), metadata=metadata, timeout=attempts.timeout())
+        return method(attempts.begin().SerializeToString(), metadata=metadata, timeout=attempts.timeout())
 
 
 class Publisher(_Base[grpc.Channel]):
@@ -196,10 +215,10 @@ class Publisher(_Base[grpc.Channel]):
                     if pool and node in pool.nodes:
                         try:
                             return attempts.succeeded(
-                                pool.publish(node, attempts.request, attempts.timeout())
+                                pool.publish(node, attempts.begin(), attempts.timeout())
                             )
                         except _green.NoHttp as failure:
-                            attempts.may_be_applied |= failure.may_be_applied
+                            attempts.note_outcome(is_unknown=failure.may_be_applied)
                     return self.__over_grpc(node, attempts)
             except RoomcastError as error:
                 self._rotate(node)

@@ -5,6 +5,7 @@
 - `_handlers`: calls the application's methods, and builds the responses.
 - `_calls`: runs the calls, in order for each socket.
 - `_operations`: sends operations, also after the stream of their call has ended.
+- `_socket_ids`: recognizes a socket's private room.
 - `_link`: opens one stream after the other, and stops gracefully.
 - `_stream`: one stream.
 """

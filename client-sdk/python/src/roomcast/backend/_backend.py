@@ -1,22 +1,19 @@
 """The class from which an application derives its backend."""
 
 import enum
-import inspect
 from collections.abc import Awaitable, Iterable
-from typing import Any, Literal
+from typing import Any
 
 from .. import _checks
 from .._grpc import ApiToken, Endpoints, Tls
 from .._proto import adopt
 from .._proto import api_pb2 as api
 from .._proto import backend_pb2 as protocol
-from ..publisher import ALL, _Target
+from ..publisher import _Target, _target
 from ._link import Link
 from ._operations import Operations, detach
-from ._values import Joined, event
-
-# A subclass for version 0.2 may use these names for its own purposes, so the package never calls them.
-_LATER_METHODS = ("disconnect", "emit", "leave", "stop")
+from ._socket_ids import is_socket_id
+from ._values import Joined, Refused, event
 
 
 class _Default(enum.Enum):
@@ -24,7 +21,7 @@ class _Default(enum.Enum):
 
 
 class Backend:
-    """Serves one namespace.
+    """Serves the namespace or the pattern that a subclass names in `namespace`.
 
     The method `on_NAME(call, socket, *args)` handles the event NAME, and returns its acknowledgement.
     Every method that the backend calls may be a plain function or a coroutine function.
@@ -38,28 +35,19 @@ class Backend:
     operations wait up to 30 seconds for the new stream.
     """
 
-    namespace = "/"
+    namespace: str
     name = "python"
-
-    def __init_subclass__(cls, **options: Any) -> None:
-        """Keeps the later methods from hiding those of a mixin, as in `class Shop(Backend, Emitter)`."""
-        super().__init_subclass__(**options)
-        for name in _LATER_METHODS:
-            others = [vars(base)[name] for base in cls.__mro__ if base is not Backend and name in vars(base)]
-            if others and inspect.getattr_static(cls, name) is vars(Backend)[name]:
-                setattr(cls, name, others[0])
 
     def __init__(self) -> None:
         self.__link = Link(self)
         self.__operations = Operations(self.__link)
 
-    def admit(
-        self, *args: Any, **kwargs: Any
-    ) -> str | Literal[False] | Awaitable[str | Literal[False] | None] | None:
+    def admit(self, *args: Any, **kwargs: Any) -> str | bool | Awaitable[str | bool]:
         """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
 
-        Returns the client's identity, or None to keep that of its token. Raises `Refused` or returns False
-        to reject the client. After any other exception, the client retries.
+        Returns the client's identity, or True to admit the client with the identity of its token, if any.
+        Raises `Refused` or returns False to reject the client. After any other result or exception, the
+        client retries.
         """
         raise NotImplementedError("a backend must override admit()")
 
@@ -82,8 +70,13 @@ class Backend:
         """Joins the call's socket to rooms, and replays their retained events after the offset `after`.
 
         With `after=None`, nothing is replayed and `complete` is false.
+
+        The ID of another socket is rejected, because its room has that socket's private events.
         """
-        join: dict[str, object] = {"rooms": _checks.names("rooms", rooms)}
+        names = _checks.names("rooms", rooms)
+        if any(is_socket_id(name) and name != self.__operations.call(call).socket for name in names):
+            raise Refused("forbidden", "a socket cannot join the private room of another socket")
+        join: dict[str, object] = {"rooms": names}
         if after is _Default.ABSENT:
             return {"ok": True, "offset": await self.operate(call, join=join)}
         done = await self.__operations.run(protocol.Operation(call=call, join={**join, "after": after or ""}))
@@ -114,11 +107,8 @@ class Backend:
             to = running.socket
         if not running and "*" in self.namespace:
             raise ValueError(f"an emit with the call 0 needs one namespace, not the pattern {self.namespace}")
-        target = {
-            "rooms": [] if to is ALL else _checks.names("to", to),
-            "except": _checks.names("exclude", exclude, may_be_empty=True),
-        }
-        emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=key)
+        target = _target("to", to, exclude)
+        emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=_checks.key(key))
         if running and not running.namespace:
             return await self.operate(call, emit=emit)
         # Only an emit on behalf of the server can be repeated safely through another stream.
@@ -155,6 +145,10 @@ class Backend:
 
         In each case, the started handlers first get `grace_period` seconds. A cancellation ends that wait.
         """
+        if not (namespace := getattr(self, "namespace", None)):
+            raise ValueError(
+                f"{type(self).__name__}.namespace is {namespace!r}; expected a name, such as '/'"
+            )
         await self.__link.run(Endpoints(nodes, token, tls), _checks.positive("grace_period", grace_period))
 
     def stop(self, *_: object) -> None:

@@ -161,8 +161,11 @@ def _reconnects(call: Call, error: Refused) -> bool:
 def _identity(result: object) -> object:
     if result is False:
         raise Refused("forbidden", "the backend has rejected the client")
-    if not isinstance(result, str | bytes | None):
-        raise TypeError(f"admit() has returned the type {type(result).__name__}; expected a string or None")
+    if result is True:
+        return None
+    if not isinstance(result, str | bytes) or not result:
+        found = f"the type {type(result).__name__}" if result else repr(result)
+        raise TypeError(f"admit() has returned {found}; expected an identity, True or False")
     return result
 
 

@@ -35,11 +35,11 @@ class Client:
     - `on_gap`: receives each `Gap`, in order with the handlers.
     - `rooms`: the rooms that `async with` joins. It raises the errors of `join`.
     - `token`: a JWT, or a function that is called for each connect and before the token expires.
-    - `room_token`: a function that returns a room's token or None. Call `join` again to renew the token.
-      After a lost session, such rooms are replayed one after the other.
+    - `room_token`: a function that returns a room's token or None. It is called again before that token
+      expires. After a lost session, such rooms are replayed one after the other.
     - `auth`, `headers`, `ssl_context`: further fields of `auth`, HTTP headers, and the TLS settings.
     - `store`: keeps the position across restarts. Its speed limits the rate of events.
-    - `subscriber`: the name of a durable subscriber.
+    - `subscriber`: the name of a durable subscriber. In production, the client needs an identity.
     - `timeout`: the seconds for the first connect, and for a request with its retries. Reconnects have no
       limit.
     - `queue_bytes_max`: the limit for unhandled events. The client discards further events, and resumes
@@ -181,7 +181,7 @@ class Client:
         key: str | None = None,
     ) -> Published:
         """Publishes the event once, also across reconnects, or raises `PublishError`."""
-        key = uuid.uuid4().hex if key is None else key
+        key = _checks.key(key) or uuid.uuid4().hex
         excluded = _checks.names("exclude", exclude, may_be_empty=True)
         target = {"rooms": _checks.names("rooms", rooms), "except": excluded, "key": key}
         sessions: set[str | None] = set()

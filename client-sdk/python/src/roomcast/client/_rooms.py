@@ -1,8 +1,11 @@
-"""Joins and leaves rooms, and joins them again in a new session."""
+"""Joins and leaves rooms, renews their room tokens, and joins them again in a new session."""
 
 import asyncio
 import contextlib
 import json
+import logging
+import math
+import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
@@ -14,13 +17,18 @@ from ._connection import Connection, checked
 from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset
+from ._tokens import claim
 
 # The node's limit. Further rooms need a join.
 CONNECT_ROOMS_MAX = 1000
 # A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB.
 CONNECT_BYTES_MAX = 8 << 10
+# The shortest time between two renewals of a room's token.
+RENEWAL_INTERVAL_S = 1
 
 RoomToken = Callable[[str], str | Awaitable[str | None] | None]
+
+_logger = logging.getLogger("roomcast.client")
 
 
 class Rooms:
@@ -36,6 +44,8 @@ class Rooms:
         self._leaving: set[str] = set()
         # The rooms whose removal the current connection's replay will announce.
         self.removed: set[str] = set()
+        # The Unix times of each room's next renewal and of its token's expiry. A stored room has none yet.
+        self._renewals: dict[str, tuple[float, float]] = {}
 
     async def for_connect(self, auth: Mapping[str, object]) -> list[str]:
         """The initial rooms that a connect with this `auth` can name."""
@@ -50,6 +60,7 @@ class Rooms:
         """Records the rooms that a connect has joined."""
         position = self._inbox.received
         names = [name for name in names if name not in position.rooms]
+        self._schedule(names, None)
         self._inbox.advance(position.with_rooms(names, None).with_join(names, offset))
 
     @contextlib.contextmanager
@@ -89,6 +100,21 @@ class Rooms:
         for batch, token in await self._batches(pending):
             await self._restore(connection, batch, token, self._inbox.received.after(batch))
 
+    async def renew_tokens(self, connection: Connection) -> None:
+        """Joins a room again after half of its token's remaining time. Runs until it is cancelled."""
+        while True:
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
+            rooms = self._inbox.received.rooms if self._room_token else {}
+            self._renewals = {name: self._renewals.get(name, (0, 0)) for name in rooms}
+            for name, (due, expiry) in list(self._renewals.items()):
+                if due <= time.time() and self._is_settled(name):
+                    self._renewals[name] = (time.time() + expiry) / 2, expiry
+                    try:
+                        async with asyncio.timeout(self._timeout):
+                            await self._renew(connection, name)
+                    except Exception as error:  # noqa: BLE001 - the token callback can raise anything
+                        _logger.warning("the token of the room %r was not renewed: %r", name, error)
+
     def observe(self, event: Event) -> None:
         """Turns the server's notices about rooms into gaps."""
         position = self._inbox.received
@@ -112,6 +138,24 @@ class Rooms:
         # Without an offset, a backend has handled the join, and may have used another name.
         if names := [name for name, room in position.rooms.items() if room and name not in kept]:
             self._remove(names)
+
+    def _is_settled(self, name: str) -> bool:
+        position = self._inbox.received
+        return name in position.rooms and name not in position.pending and name not in self._leaving
+
+    def _schedule(self, names: Sequence[str], token: str | None) -> None:
+        expiry = claim(token, "exp")
+        expiry = expiry if isinstance(expiry, int | float) else math.inf
+        self._renewals.update(dict.fromkeys(names, ((time.time() + expiry) / 2, expiry)))
+
+    async def _renew(self, connection: Connection, name: str) -> None:
+        [(_, token)] = await self._batches([name])
+        if token and self._is_settled(name):
+            await connection.request("join", name, {"token": token})
+            # The renewal must not undo a removal that has crossed it.
+            if name not in self._inbox.received.rooms:
+                await connection.request("leave", name)
+        self._schedule([name], token)
 
     def _remove(self, names: Sequence[str]) -> None:
         self._inbox.advance(self._inbox.received.without_rooms(names), Gap("removed", tuple(names)))
@@ -164,6 +208,7 @@ class Rooms:
         args = [names[0] if len(names) == 1 else names, *([options] if options else [])]
         self._inbox.advance(self._inbox.received.with_request(names, after))
         await connection.request("join", *args, on_ack=partial(self._joined, names, after))
+        self._schedule(names, token)
 
     def _joined(self, names: list[str], after: str | None, ack: Any) -> None:
         fields = ack if isinstance(checked(ack), dict) else {}

@@ -63,6 +63,7 @@ class Session:
         self._timeout = timeout
         self._keep = keep
         self._has_sent_connect = False
+        self._has_replaced_token = False
         # The rooms that the current connection has named in its connect.
         self._named: list[str] = []
         # The client's offset before the first event of the current connection.
@@ -100,7 +101,7 @@ class Session:
                 raise
             finally:
                 await connection.close()
-            if connection.error:
+            if connection.error and not self._tries_new_token(connection.error):
                 self.error = connection.error
                 self.changed.set()
                 # After a takeover, the queued events belong to the other process.
@@ -113,6 +114,13 @@ class Session:
             if connection is self._ready and was_useful:
                 delays = _retry.delays()
             await asyncio.sleep(next(delays))
+
+    def _tries_new_token(self, error: Disconnected) -> bool:
+        """A restore revokes all earlier tokens, including one that the client has just fetched."""
+        if error.code != "token_revoked" or not callable(self._token) or self._has_replaced_token:
+            return False
+        self._has_replaced_token = True
+        return True
 
     async def _serve(self, connection: Connection, url: str) -> None:
         """Uses the connection until the inbox needs the events that it has discarded."""
@@ -144,7 +152,8 @@ class Session:
         await self._rooms.restore(connection)
         self._ready = connection
         self.changed.set()
-        await _first(self._inbox.drained.wait(), self._renew(connection), self._report_progress(connection))
+        renewals = self._renew(connection), self._rooms.renew_tokens(connection)
+        await _first(self._inbox.drained.wait(), self._report_progress(connection), *renewals)
 
     async def _fetch_token(self) -> None:
         if self._token is not None:
@@ -254,7 +263,7 @@ class Session:
             # Version 0.3.0 stored no offset before the first event.
             self._inbox.advance(replace(self._inbox.received, resume=start))
         self._first_offset = self._inbox.received.resume
-        self.id = session["id"]
+        self.id, self._has_replaced_token = session["id"], False
         self._has_session.set()
 
 

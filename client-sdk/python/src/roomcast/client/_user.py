@@ -1,9 +1,9 @@
 """Notices that a session belongs to another user, who must not inherit the client's pending requests."""
 
-import base64
-import json
 from collections.abc import Mapping
 from typing import Any
+
+from ._tokens import claim
 
 
 class User:
@@ -18,7 +18,7 @@ class User:
     ) -> None:
         # Version 0.3.0 has added both fields. The hash is empty for a guest, and None for an older node.
         hashed = session.get("identity_hash", "" if "at" in meta else None)
-        subject = _subject(auth.get("token"))
+        subject = claim(auth.get("token"), "sub")
         if self._previous:
             old_hash, old_subject = self._previous
             differs = subject != old_subject if None in (hashed, old_hash) else hashed != old_hash
@@ -26,11 +26,3 @@ class User:
                 self.number += 1
         self._previous = hashed, subject
         self.has_identity = bool((auth.get("token") or auth.get("identity")) if hashed is None else hashed)
-
-
-def _subject(token: object) -> str | None:
-    """Returns the unverified `sub` of a JWT."""
-    try:
-        return str(json.loads(base64.urlsafe_b64decode(str(token).split(".")[1] + "=="))["sub"])
-    except (LookupError, TypeError, ValueError):
-        return None
