@@ -24,6 +24,7 @@ page-web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready $(DEMO)/node_modules
 
 page-console: build $(DEMO)/node_modules ## Try the operators' console in Chromium, with 1,000 clients and a killed node
 	@.ci/need "chromium --version" chromium
+	ROOMCAST_BIN=$(TESTED_BIN) node --test-reporter=spec $(CONSOLE)/test/access.mjs
 	node $(CONSOLE)/test/console.mjs --bin $(BIN)
 
 page-stream: build $(DEMO)/node_modules ## Kill a node while an AI answer streams into two tabs

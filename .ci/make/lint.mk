@@ -14,7 +14,7 @@ lint-all: lint python-lint web-lint $(SCRIPT_CHECKS)/node_modules $(PEER_NODE)/n
 	$(CARGO) check -p roomcast-client
 	@for script in $(DEMO)/*.js $(DEMO)/*.mjs $(STREAM)/*.mjs; do node --check $$script || exit 1; done
 	$(SCRIPT_CHECKS)/node_modules/.bin/eslint -c $(SCRIPT_CHECKS)/eslint.config.mjs $(DEMO)/client.js $(DEMO)/client.test.mjs \
-		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test/console.mjs $(INTEROP)/recorded .ci/test $(BACKENDS) $(PUBLISHERS) $(TROUBLES) \
+		$(DEMO)/chat/*.js $(DEMO)/chat.mjs $(PEER_NODE)/*.mjs $(CONSOLE)/*.js $(CONSOLE)/test $(INTEROP)/recorded .ci/test $(BACKENDS) $(PUBLISHERS) $(TROUBLES) \
 		$(LAUNCHERS) $(LOWEST)
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p .ci/test
 	$(SCRIPT_CHECKS)/node_modules/.bin/tsc -p $(LAUNCHERS)

@@ -5,40 +5,40 @@
 import { access, setToken, token } from "./api.js";
 import { byId } from "./dom.js";
 
+// A request with any other character in its header cannot be sent.
+const TOKEN = /^[!-~]+$/;
+const NO_TOKEN = "the text has a space or a character that is not ASCII; enter only the token";
+
 export function beginAccess() {
   const form = /** @type {HTMLFormElement} */ (byId("access"));
   const field = /** @type {HTMLInputElement} */ (byId("token"));
   const button = byId("token-button");
+  const why = byId("access-why");
   let declined = false;
 
   const show = () => {
     button.hidden = !token() && !declined;
     button.textContent = token() ? "Forget token" : "Enter token";
   };
-  const use = (/** @type {string | null} */ text) => {
-    declined = false;
-    form.hidden = true;
-    field.value = "";
-    setToken(text);
-    show();
-  };
 
   access.addEventListener("denied", (event) => {
-    byId("access-why").textContent = /** @type {CustomEvent} */ (event).detail.message;
+    why.textContent = /** @type {CustomEvent} */ (event).detail.message;
     if (declined) return;
     form.hidden = false;
     if (document.activeElement === document.body) field.focus();
   });
   form.onsubmit = (event) => {
     event.preventDefault();
-    use(field.value.trim());
+    const text = field.value.trim();
+    if (TOKEN.test(text)) setToken(text);
+    else why.textContent = NO_TOKEN;
   };
   byId("access-later").onclick = () => {
     declined = true;
     form.hidden = true;
     show();
   };
-  // Clearing the token retries all requests. The form reappears if a token is required.
-  button.onclick = () => use(null);
+  // The form reappears if a token is required.
+  button.onclick = () => setToken(null);
   show();
 }

@@ -190,18 +190,9 @@ export function deleteEvent(namespace, { offset, event }, preview, onDeleted) {
     ],
     button: "Delete",
     act: async () => {
-      let outcome = "The event is deleted.";
-      try {
-        await act("/v1/delete-event", { namespace, offset, notify: true });
-      } catch (error) {
-        // A moderator must be able to clean up a full namespace, and during an upgrade.
-        if (!(error instanceof Refusal)) throw error;
-        if (error.reason !== "memory_full" && !error.message.includes("feature level")) throw error;
-        await act("/v1/delete-event", { namespace, offset });
-        outcome = `The event is deleted, but its rooms got no notice: ${error.message}.`;
-      }
+      await act("/v1/delete-event", { namespace, offset });
       onDeleted();
-      return outcome;
+      return "The event is deleted.";
     },
   });
 }

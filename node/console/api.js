@@ -16,12 +16,10 @@ export class Refusal extends Error {
   /**
    * @param {number} status 0 if there was no response
    * @param {string} message a human-readable explanation
-   * @param {string} [reason] the error's machine-readable detail
    */
-  constructor(status, message, reason) {
+  constructor(status, message) {
     super(message);
     this.status = status;
-    this.reason = reason;
   }
 
   get silent() {
@@ -37,7 +35,7 @@ export class Refusal extends Error {
   }
 }
 
-/** Emits `denied`, with the Refusal as its detail, and `token` when the token changes. */
+/** Emits `denied`, with the Refusal as its detail. */
 export const access = new EventTarget();
 
 /**
@@ -53,13 +51,16 @@ const EVERYWHERE = "*";
 
 export const token = () => sessionStorage.getItem(KEPT_AS);
 
-/** @param {string | null} text the token, or null to forget it */
+/**
+ * Reloads the page with another token. No stream, request or data of the previous one remains.
+ * @param {string | null} text the token, or null to forget it
+ */
 export function setToken(text) {
   if (text) sessionStorage.setItem(KEPT_AS, text);
   else sessionStorage.removeItem(KEPT_AS);
-  shut.clear();
-  opened.clear();
-  access.dispatchEvent(new Event("token"));
+  // The page stays visible until the node responds to the reload.
+  document.body.replaceChildren();
+  location.reload();
 }
 
 /**
@@ -98,8 +99,7 @@ export function parse(text) {
 /** @param {Response} response */
 async function refusal(response) {
   const said = await response.json().catch(() => null);
-  const { message = `HTTP status ${response.status}`, reason } = said?.error ?? {};
-  return new Refusal(response.status, message, reason);
+  return new Refusal(response.status, said?.error?.message ?? `HTTP status ${response.status}`);
 }
 
 /**
@@ -110,7 +110,6 @@ async function refusal(response) {
 async function send(url, request) {
   const used = token();
   const headers = new Headers(request.headers);
-  headers.set("roomcast-fields", "all");
   if (used) headers.set("authorization", `Bearer ${used}`);
   /** @type {Response} */
   let response;
@@ -121,10 +120,7 @@ async function send(url, request) {
   }
   if (response.ok) return response;
   const why = await refusal(response);
-  // The user may have entered another token meanwhile.
-  if (why.denied && used === token()) {
-    access.dispatchEvent(new CustomEvent("denied", { detail: why }));
-  }
+  if (why.denied) access.dispatchEvent(new CustomEvent("denied", { detail: why }));
   throw why;
 }
 
@@ -136,7 +132,6 @@ async function send(url, request) {
 export async function read(path, query = {}) {
   const before = shut.get(path) ?? (opened.has(path) ? null : shut.get(EVERYWHERE));
   if (before) throw before;
-  const used = token();
   try {
     const response = await send(address(path, query), { signal: AbortSignal.timeout(ANSWER_MS) });
     const answer = parse(await response.text());
@@ -144,7 +139,7 @@ export async function read(path, query = {}) {
     return answer;
   } catch (error) {
     const why = error instanceof Refusal ? error : new Refusal(0, "incomplete response");
-    if (why.denied && used === token()) {
+    if (why.denied) {
       shut.set(path, why);
       if (why.status === UNKNOWN) shut.set(EVERYWHERE, why);
     }

@@ -1,7 +1,7 @@
 // @ts-check
 // Polls the API with one request at a time, and pauses while the page is hidden.
 
-import { Refusal, access } from "./api.js";
+import { Refusal } from "./api.js";
 import { note, patch } from "./dom.js";
 
 // A slow response means a busy node. Pause for REST times the response time, but at most
@@ -20,7 +20,6 @@ export function wake() {
 }
 
 document.addEventListener("visibilitychange", wake);
-access.addEventListener("token", wake);
 
 /**
  * @param {number} ms

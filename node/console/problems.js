@@ -10,7 +10,7 @@ const TITLE = "Roomcast console";
 
 /** @typedef {import("./answers.js").Problem} Problem */
 
-/** @returns {Problem[]} the page's own read errors; denials show the token form instead */
+/** @returns {Problem[]} the page's own read errors */
 function unreadable() {
   const { failure, status, heardAt, problemsFailure } = cluster;
   const problem = (/** @type {string} */ what, /** @type {string} */ help) => [
@@ -25,7 +25,11 @@ function unreadable() {
         "Until then, open the console of another node: /console on its API port.",
     );
   }
-  const other = [failure, problemsFailure].find((refusal) => refusal && !refusal.denied);
+  const other = failure ?? problemsFailure;
+  if (other?.denied) {
+    const help = "Enter an API token with the scopes read and operate.";
+    return problem(`the console may not read the cluster's problems: ${other.message}`, help);
+  }
   return other ? problem("this node cannot list the cluster's problems", other.message) : [];
 }
 

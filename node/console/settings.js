@@ -56,7 +56,7 @@ export function showSettings(place, _parameters, signal) {
       element("h2", {}, "Cluster settings"),
       all.length > 0
         ? table("Settings", all, ({ key }) => key, SETTING)
-        : note("soft", "This node has not joined the cluster yet."),
+        : note("soft", cluster.failure?.message ?? "This node has not joined the cluster yet."),
     ]);
   };
   watch(show, signal);
