@@ -1,5 +1,5 @@
 import { IDLE } from "./connection.js";
-import { checkCount, guard, type Report, RoomcastError } from "./errors.js";
+import { checkCount, checkOptions, checkText, guard, type Report, RoomcastError } from "./errors.js";
 import { Gate } from "./gate.js";
 import type { Parts } from "./parts.js";
 import { EMPTY_PRESENCE } from "./presence.js";
@@ -11,7 +11,7 @@ import { openSubscription } from "./subscription.js";
 import type {
   AnyEvents, ClientOptions, ConnectionState, PresenceState, PublishOptions, RoomOptions, Rooms, RoomStore, Store, SubscribeOptions, Subscription,
 } from "./types.js";
-import { type Arguments, checkRoomNames, roomList, type Snapshot, snapshot } from "./wire.js";
+import { type Arguments, exceptList, roomList, type Snapshot, snapshot } from "./wire.js";
 
 const eventArguments = (name: string, data: unknown) => (data === undefined ? [name] : [name, data]);
 
@@ -29,7 +29,8 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /** The path of `url` is the namespace, as in Socket.IO. */
   constructor(url: string, options: ClientOptions<Events, Data> = {}) {
-    if (typeof url !== "string") throw new RoomcastError("invalid", "url must be a string");
+    checkText("url", url);
+    checkOptions(options);
     checkCount("timeout", options.timeout ?? 1, 1);
     this.#options = options as ClientOptions;
     const [state, setState] = createStore(IDLE, this.#report);
@@ -45,6 +46,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
    * Subscriptions can overlap, and each receives all of its events.
    */
   subscribe(rooms: Rooms, options: SubscribeOptions<Events, Data>): Subscription<Events, Data> {
+    checkOptions(options);
     const { onEvent, onGap, last = 0 } = options;
     if (typeof onEvent !== "function" || typeof onGap !== "function") throw new RoomcastError("invalid", "subscribe needs onEvent and onGap");
     checkCount("last", last, 0);
@@ -53,6 +55,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
 
   /** Returns the rooms' events as a list. The client is in the rooms while the store has a listener. */
   room(rooms: Rooms, options: RoomOptions = {}): RoomStore<Events, Data> {
+    checkOptions(options);
     return roomStore(this.#gate, roomList(rooms), options, this.#report) as RoomStore<Events, Data>;
   }
 
@@ -77,11 +80,12 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
     ...[data, options = {}]: Arguments<Events[Name], [options?: PublishOptions]>
   ): Promise<{ id: string }> {
     const names = roomList(rooms);
-    const { signal, except } = options;
-    checkRoomNames(except);
+    checkOptions(options);
+    const { signal, key } = options;
+    const except = options.except && exceptList(options.except);
     if (signal?.aborted) throw signal.reason;
     try {
-      return await this.#write(eventArguments(name, data), (parts, scope, event) => parts.publish(scope, names, event, options), names, signal);
+      return await this.#write(eventArguments(name, data), (parts, scope, event) => parts.publish(scope, names, event, { key, except }), names, signal);
     } catch (error) {
       throw signal?.aborted ? signal.reason : error;
     }

@@ -295,11 +295,12 @@ export class Connection {
     const isDirect = own.length === rooms.length;
     // The API can publish a name with `roomcast:` too, but only with an offset.
     if (isDirect && origin === "server" && (/^(left|presence)$/.test(event) || (!entry.offset && event.startsWith("roomcast:")))) {
-      const reason = (args[0] as { reason?: string } | undefined)?.reason;
+      const { reason, rooms: skipped } = (args[0] ?? {}) as { reason?: string; rooms?: string[] };
       if (reason === "token_revoked") this.#isRevoked = true;
       if (event === "roomcast:token_expiring" && this.token) this.#renew(link);
       if (event === "roomcast:disconnect") link.dismiss(reason);
       for (const observer of this.observers) observer.notified?.(entry);
+      if (event === "roomcast:gap" && this.session && skipped?.includes(this.session.id)) this.#reportGap(this.session.id);
       return;
     }
     for (const observer of this.observers) observer.received?.(entry);
@@ -311,12 +312,21 @@ export class Connection {
     if (direct) void guard("onEvent", () => onEvent(direct), this.report);
   }
 
+  /** Reports a loss of events for the whole namespace or for a socket. No history has them. */
+  #reportGap(socketId: string): void {
+    const { onEvent, onDelete, onGap } = this.options;
+    if (this.scope.reason) return;
+    if (onGap) void guard("onGap", () => onGap({ rooms: [socketId] }), this.report);
+    else if (onEvent ?? onDelete) this.report(new RoomcastError("gap", "events for the namespace or this socket may be missing; handle that in the option onGap"));
+  }
+
   /** Handles `roomcast:session`, which is the first event of a link. */
   #begin(link: Link, session: Session, at: number): void {
     // The client cannot see the user of a token in a cookie.
     if (this.session && this.session.identity_hash !== session.identity_hash) {
       return this.scope.end(new RoomcastError("user_changed", "the user has changed"));
     }
+    const lost = session.recovered ? undefined : this.session;
     this.link = link;
     this.session = session;
     this.#isRevoked = false;
@@ -326,5 +336,6 @@ export class Connection {
     for (const observer of [...this.observers]) observer.connected?.(session);
     this.wake();
     if (this.#shownId !== session.id) this.#setState({ status: "connected", id: session.id });
+    if (lost) this.#reportGap(lost.id);
   }
 }

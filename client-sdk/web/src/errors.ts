@@ -64,3 +64,11 @@ export function checkCount(name: string, count: number, min: number): void {
 export function checkText(name: string, text: string): void {
   if (!text || typeof text !== "string") throw new RoomcastError("invalid", `${name} must be a text that is not empty`);
 }
+
+/** A lookup that finds nothing often returns `null` or `""`. Taking it for an absent option would drop a restriction unnoticed. */
+export function checkOptions(options: object): void {
+  if (!options || typeof options !== "object") throw new RoomcastError("invalid", "the options must be an object");
+  for (const [name, value] of Object.entries(options)) {
+    if (value === null || value === "") throw new RoomcastError("invalid", `the option ${name} is null or empty; give it a value, or omit it`);
+  }
+}

@@ -1,4 +1,4 @@
-import { callbackFailed, checkCount, guard, type RoomcastError } from "./errors.js";
+import { callbackFailed, checkCount, guard, type Report, RoomcastError } from "./errors.js";
 import { readBackward, readForward } from "./history.js";
 import { Membership, type Memberships } from "./membership.js";
 import { openPositions } from "./position.js";
@@ -97,7 +97,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   function receive(entry: Entry): void {
     const last = queue.at(-1);
-    if (entry.stored === false) void deliver("onSignal", entry);
+    if (entry.stored === false) void deliver("onSignal", entry, connection.report);
     else if (last && "isOverflow" in last) last.through = entry.offset;
     else enqueue(queue.length < QUEUE_EVENTS_MAX ? entry : { through: entry.offset, isOverflow: true });
   }
@@ -126,27 +126,43 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
     isDraining = false;
   }
 
-  function deliver(name: "onEvent" | "onSignal", entry: Entry): Promise<unknown> | undefined {
+  function deliver(name: "onEvent" | "onSignal", entry: Entry, failed: Report): Promise<unknown> | undefined {
     const handler = options[name];
     const event = handler && connection.accept(entry, rooms);
     // `validate` may have ended the subscription. The event is then not handled.
     if (name === "onEvent") scope.check();
-    return event && guard(name, () => handler(event), connection.report);
+    return event && guard(name, () => handler(event), failed);
   }
 
   function handle(entry: Entry): Promise<void> | void {
-    const finish = () => advance(entry.offset, entry.rooms);
+    let failure: RoomcastError | undefined;
+    const failed = options.persist ? (error: RoomcastError) => (failure ??= error) : connection.report;
+    const pass = () => advance(entry.offset, entry.rooms);
+    const finish = () => (failure ? handleFailure(entry, failure).then(pass) : pass());
     const ids = deletedIds(entry);
-    return (ids ? announce(ids, entry) : deliver("onEvent", entry))?.then(finish) ?? finish();
+    return (ids ? announce(ids, entry, failed) : deliver("onEvent", entry, failed))?.then(finish) ?? finish();
   }
 
-  function announce([id, ...others]: string[], notice: Entry): Promise<unknown> | undefined {
+  /**
+   * A stored position passes an unhandled event only after the application has handled it as a gap. Only a client's event can
+   * become one: a subscription that stopped there would let any publisher block all readers of a room.
+   */
+  async function handleFailure({ origin, offset, rooms: targets }: Entry, failure: RoomcastError): Promise<void> {
+    progress.saveAll();
+    if (origin === "client" || scope.reason) connection.report(failure);
+    else scope.end(new RoomcastError(failure.code, `${failure.message}; the subscription has ended, and starts again at the event ${offset}`, failure.cause));
+    scope.check();
+    for (const room of targets) if (rooms.includes(room)) gaps.add(room);
+    await reportGap();
+  }
+
+  function announce([id, ...others]: string[], notice: Entry, failed: Report): Promise<unknown> | undefined {
     if (!id) return;
     deleted?.add(id);
     scope.check();
     const own = notice.rooms.filter((room) => rooms.includes(room));
-    const next = () => announce(others, notice);
-    return guard("onDelete", () => options.onDelete?.({ id, rooms: own }), connection.report)?.then(next) ?? next();
+    const next = () => announce(others, notice, failed);
+    return guard("onDelete", () => options.onDelete?.({ id, rooms: own }), failed)?.then(next) ?? next();
   }
 
   function advance(offset: string, changed?: string[]): void {

@@ -92,9 +92,8 @@ export async function readBackward(
     // A room's last page does not say whether its missing events all precede the result. A forward page does, but it reports an
     // undeliverable event only within its limit.
     if (after !== previous) {
-      const lacksLater = async ([room, limit]: [string, number]) =>
-        after && !(await readPage(membership, scope, room, { after }, limit)).complete ? [room] : [];
-      suspects = (await Promise.all([...incomplete].map(lacksLater))).flat();
+      const check = async ([room, limit]: [string, number]) => (after && (await lacksLater(membership, scope, room, after, limit)) ? [room] : []);
+      suspects = (await Promise.all([...incomplete].map(check))).flat();
     }
     // The listed events themselves may have expired since. The next read then starts with another one.
     if (!suspects.length || after === previous || attempt === READS_MAX) {
@@ -104,24 +103,27 @@ export async function readBackward(
   }
 }
 
+/** Whether a room lacks one of the `count` events after an offset. A forward page also counts the notices of deletions. */
+async function lacksLater(membership: Membership, scope: Scope, room: string, after: string, count: number): Promise<boolean> {
+  const { complete, more, events, offset } = await readPage(membership, scope, room, { after }, count);
+  const notices = events.filter(deletedIds).length;
+  return !complete || (more && notices > 0 && lacksLater(membership, scope, room, offset, Math.min(2 * notices, PAGE_EVENTS_MAX)));
+}
+
 /** Also returns the rooms whose last page is `incomplete`, each with that page's limit, and those with `holes` in other pages. */
 async function readPages(membership: Membership, scope: Scope, rooms: string[], before: string, count: number) {
   const result = { events: [] as Entry[], more: true, offset: before };
   const incomplete = new Map<string, number>();
   const holes = new Set<string>();
-  /** The notices of deletions are skipped. The pages grow with their number, so that a long run of them needs few requests. */
-  let notices = 0;
   while (result.more && result.events.length < count) {
     const wanted = count - result.events.length;
-    const limit = Math.min(wanted + notices, PAGE_EVENTS_MAX);
+    const limit = Math.min(wanted, PAGE_EVENTS_MAX);
     const pages = await Promise.all(rooms.map(async (room) => ({ ...(await readPage(membership, scope, room, { before: result.offset }, limit)), room })));
     // Before this offset, a room has events that no page contains.
     const floor = pages.filter(({ more }) => more).map(({ offset }) => offset).sort(compare).pop();
     const entries = merge(pages.flatMap(({ events }) => events)).filter(({ offset }) => !floor || compare(offset, floor) >= 0);
-    const known = entries.filter((entry) => !deletedIds(entry));
-    const taken = known.slice(-wanted);
-    const isCut = known.length > wanted;
-    notices += entries.length - known.length;
+    const taken = entries.slice(-wanted);
+    const isCut = entries.length > wanted;
     result.events.unshift(...taken);
     for (const { room, complete, more } of pages) {
       if (!complete && more) holes.add(room);

@@ -70,7 +70,11 @@ export class Membership {
         const lost = rooms.filter((room) => !session.rooms?.includes(room) && !session.removed?.includes(room));
         if (!session.recovered || !this.isJoined) this.join([], named.filter((room) => session.rooms?.includes(room)), session.offset);
         else if (lost.length || this.#hasLapsed()) this.join(lost);
-        else observer.resumed();
+        else {
+          // A request for new tokens reaches only connected clients. A renewal must not undo a removal that the replay will announce.
+          if (!rooms.some((room) => session.removed?.includes(room))) this.#renewalRequests++;
+          observer.resumed();
+        }
       },
       received: (entry) => {
         if (!this.isJoined || !entry.rooms.some((room) => rooms.includes(room))) return;

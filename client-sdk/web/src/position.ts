@@ -7,13 +7,14 @@ import { isAfter } from "./wire.js";
 export interface Positions {
   /** A room's position is missing at its first use, and empty if the storage cannot be read. */
   load(room: string): string | undefined;
+  /** An empty offset only marks a room that has no position. */
   save(room: string, offset: string): void;
 }
 
 /** Needs a connection that has fetched its token. */
 export function openPositions({ url, options, token, report }: Connection, name: string, rooms: string[]): Positions {
   const user = options.user ?? token?.sub ?? options.auth?.identity;
-  if (user == null) throw new RoomcastError("invalid", "persist needs a token with sub, or the option user");
+  if (user == null || user === "") throw new RoomcastError("invalid", "persist needs a token with sub, or the option user");
   const keyOf = (names: string[]) => `roomcast:${JSON.stringify([url, user, name, names])}`;
   /** The values that this subscription has last read or written. */
   const known = new Map<string, string | undefined>();
@@ -45,7 +46,7 @@ export function openPositions({ url, options, token, report }: Connection, name:
     },
     save: (room, offset) => use((storage) => {
       const stored = storage.getItem(keyOf([room]));
-      const isAheadElsewhere = stored && stored !== known.get(room) && isAfter(stored, offset);
+      const isAheadElsewhere = stored && (!offset || (stored !== known.get(room) && isAfter(stored, offset)));
       if (isAheadElsewhere || stored === offset) return;
       storage.setItem(keyOf([room]), offset);
       known.set(room, offset);

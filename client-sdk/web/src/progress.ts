@@ -32,6 +32,11 @@ export class Progress {
     }
   }
 
+  /** Saves all rooms. A room without a position starts with a gap, because its `last` events may then omit an unhandled one. */
+  saveAll(): void {
+    for (const [room, offset] of this.#offsets) this.#stored?.save(room, offset ?? "");
+  }
+
   of(room: string): string | undefined {
     return this.#offsets.get(room);
   }

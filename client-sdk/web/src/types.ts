@@ -66,6 +66,7 @@ export interface PositionStorage {
   setItem(key: string, value: string): unknown;
 }
 
+/** As everywhere in this package, an option that is `null` or `""` is an error. */
 export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   /**
    * Returns a JWT, or `null` if the user gets none. The client calls it again if it fails. A call also fails if it takes 15
@@ -78,10 +79,15 @@ export interface ClientOptions<Events = AnyEvents, Data = unknown> {
   auth?: Record<string, unknown>;
   /** Decides whether an event has its declared type. The client skips and reports other events. */
   validate?: (event: RoomEvent) => boolean;
-  /** Receives the events to the whole namespace or to this socket. They are not replayed after a lost session. */
+  /** Receives the events to the whole namespace or to this socket. */
   onEvent?: (event: RoomEvent<Events, Data>) => unknown;
   /** Receives the deletions of those events. */
   onDelete?: (deletion: Deletion) => unknown;
+  /**
+   * Should reload the state that those events change. It is called after a lost session and for an undeliverable event, with the
+   * affected socket's ID as the room. Without it, `onError` gets the error `gap` if the client has `onEvent` or `onDelete`.
+   */
+  onGap?: (gap: Gap) => unknown;
   /** Receives the errors that have no other receiver. The default is `console.error`. */
   onError?: (error: RoomcastError) => unknown;
   /** Logs connections, requests and events, without tokens and data. `true` uses `console.debug`. */
@@ -129,7 +135,8 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   last?: number;
   /**
    * Stores the position under this name, so that a later page continues after the last handled event. There is one position for
-   * each URL, user, name and room.
+   * each URL, user, name and room. If `onEvent` or `onDelete` fails, the subscription ends at that event with `callback_failed`.
+   * Another client's event becomes a gap instead, so that no user can block a room.
    */
   persist?: string;
 }

@@ -91,7 +91,7 @@ export function compare(a: string, b: string): number {
 export const isAfter = (a: string, b: string): boolean => isSameEpoch(a, b) && compare(a, b) > 0;
 
 /** A node replaces half of a surrogate pair, so its events would name another room. */
-export function checkRoomNames(rooms: Rooms = []): void {
+export function checkRoomNames(rooms: Rooms): void {
   if (/\p{Cs}/u.test(String(rooms))) throw new RoomcastError("invalid", "a room name has half of a surrogate pair; expected: whole characters");
 }
 
@@ -101,6 +101,9 @@ export function roomList(rooms: Rooms): string[] {
   checkRoomNames(list);
   return list;
 }
+
+/** Unlike other lists of rooms, this one can be empty. */
+export const exceptList = (rooms: Rooms = []): string[] => (Array.isArray(rooms) && !rooms.length ? [] : roomList(rooms));
 
 type Binary = ArrayBuffer | Blob | Uint8Array;
 

@@ -9,7 +9,8 @@ import { concurrently, failsWith, startFixture, until } from "./fixture.mjs";
 // The client chooses the response.
 const server = createServer(async (request, response) => {
   const { auth, args } = await json(request);
-  response.writeHead(200, { "content-type": "application/json", connection: "close" }).end(JSON.stringify(auth?.reply ?? args?.[0] ?? {}));
+  const reply = auth?.reply ?? args?.[0] ?? (auth ? { accept: true } : {});
+  response.writeHead(200, { "content-type": "application/json", connection: "close" }).end(JSON.stringify(reply));
 });
 await once(server.listen(0, "127.0.0.1").unref(), "listening");
 const url = `http://127.0.0.1:${server.address().port}`;

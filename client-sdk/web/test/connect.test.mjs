@@ -1,6 +1,7 @@
 // Rooms that the client names in its connect.
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import "@roomcast/client/dist/roomcast.min.js";
 import { becomes, codesOf, concurrently, follow, NO_RECOVERY, range, record, startFixture, unique, watch } from "./fixture.mjs";
 
 const { cluster, user, fill, hasMembers } = await startFixture({ flags: ["--max-payload", "4KiB"] });
@@ -59,4 +60,8 @@ concurrently("a connect", () => {
     await follow(ada.client, range(0, 25).map(() => unique().padEnd(200, "x")));
     assert.deepEqual([ada.sent("join").length, ada.wire.connections], [25, 1]);
   });
+});
+
+it("the bundle defines its global", () => {
+  for (const name of ["Client", "RoomcastError"]) assert.equal(typeof globalThis.Roomcast[name], "function");
 });

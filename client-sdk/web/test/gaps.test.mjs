@@ -52,6 +52,30 @@ serially("a gap", () => {
     });
   }
 
+  for (const [session, options, expected] of [["lost", NO_RECOVERY, ["gap", 3]], ["recovered", {}, [1, 2, 3]]]) {
+    it(`${session === "lost" ? "replaces" : "does not replace"} the namespace's and the socket's events of a ${session} session`, async (t) => {
+      const [log, gaps] = [[], []];
+      const ada = await user(t, { ...options, onEvent: ({ data }) => log.push(data), onGap: (gap) => gaps.push(gap) && log.push("gap") });
+      const { id } = await ada.connect();
+      await ada.offline(async () => {
+        await cluster.api("publish", { all: true, event: "n", args: [1] });
+        await cluster.publish(id, "n", 2);
+      });
+      await cluster.publish((await ada.reaches("connected")).id, "n", 3);
+      await becomes(() => [log, gaps, ada.errors], [expected, session === "lost" ? [{ rooms: [id] }] : [], []]);
+    });
+  }
+
+  it("is an error for a client that has onEvent but no onGap", async (t) => {
+    for (const [options, expected] of [[{ onEvent() {} }, ["gap"]], [{}, []]]) {
+      const ada = await user(t, { ...NO_RECOVERY, ...options });
+      await ada.connect();
+      await ada.offline();
+      await ada.reaches("connected");
+      assert.deepEqual(codesOf(ada), expected);
+    }
+  });
+
   it("replaces a room store's list, which never shows a hole", async (t) => {
     const [ada, room] = [await user(t), unique()];
     await fill(room, [1]);
@@ -126,7 +150,7 @@ serially("a gap", () => {
       await node.start();
     });
     await ada.client.publish(room, "n", "kept");
-    await cluster.api("delete-event", { offset: id, notify: true });
+    await cluster.api("delete-event", { offset: id });
     await becomes(() => [dataOf(store.get()), store.get().gap, deleted.length, deleted[1]], [["kept"], undefined, 2, id]);
   });
 });

@@ -47,13 +47,13 @@ concurrently("a deletion", () => {
     await becomes(() => deletions, ids);
   });
 
-  it("does not count toward last or loadOlder, and many need few requests", async (t) => {
+  it("does not count toward last or loadOlder, and needs no further request", async (t) => {
     const [ada, room] = [await user(t), unique()];
     await fill(room, range(0, 3));
     await Promise.all((await fill(room, range(3, 103))).map((id) => server.deleteEvent(id)));
     const store = await watch(ada.client.room(room, { last: 1 }));
     assert.deepEqual([dataOf(store.get()), store.get().hasOlder], [[2], true]);
-    assert.ok(ada.sent("history").length < 10, `${ada.sent("history").length} requests`);
+    assert.deepEqual([ada.sent("history").length, dataOf(await server.history(room, { last: 2 }))], [1, [1, 2]]);
     await store.loadOlder(5);
     assert.deepEqual([dataOf(store.get()), store.get().hasOlder], [[0, 1, 2], false]);
   });
@@ -73,12 +73,11 @@ concurrently("a deletion", () => {
     assert.deepEqual(dataOf(store.get()), [1, 2]);
   });
 
-  it("cannot be forged by a client, and has no notice on request", async (t) => {
+  it("cannot be forged by a client", async (t) => {
     const [{ client }, room] = [await user(t), unique()];
     const store = await watch(client.room(room));
     const [offset] = await fill(room, [1]);
     await failsWith(client.publish(room, "roomcast:deleted", { offset }), "forbidden");
-    await server.deleteEvent(offset, { notify: false });
     await fill(room, [2]);
     await becomes(() => dataOf(store.get()), [1, 2]);
   });
@@ -99,11 +98,11 @@ concurrently("a deletion", () => {
 });
 
 concurrently("an event on behalf of a user", () => {
-  it("fails alone at a node that rejects the whole batch, as version 0.3 does", async () => {
+  it("fails alone if a node rejects the whole batch", async () => {
     const rejection = () => Response.json({ ok: false, error: { code: "invalid", message: "unknown field `sender`" } }, { status: 400 });
-    const released = async (url, init) => (init.body.includes('"sender"') ? rejection() : fetch(url, init));
-    const [room, old] = [unique(), new ServerClient({ url, token: cluster.apiToken, fetch: released })];
-    const results = await Promise.allSettled([{}, { sender: { identity: "ada" } }, {}].map((options, value) => old.publish(room, "n", value, options)));
+    const rejecting = async (url, init) => (init.body.includes('"sender"') ? rejection() : fetch(url, init));
+    const [room, other] = [unique(), new ServerClient({ url, token: cluster.apiToken, fetch: rejecting })];
+    const results = await Promise.allSettled([{}, { sender: { identity: "ada" } }, {}].map((options, value) => other.publish(room, "n", value, options)));
     assert.deepEqual(results.map(({ reason }) => reason?.code), [undefined, "invalid", undefined]);
     assert.deepEqual(dataOf(await server.history(room)), [0, 2]);
   });

@@ -207,7 +207,8 @@ concurrently("a receiver", () => {
     const { client } = await user(t, { namespace, onEvent: ({ data, rooms }) => events.push([data, rooms]), validate: ({ data }) => data > 0 });
     const { log } = await follow(client, "a");
     const { id } = client.state.get();
-    for (const [value, rooms] of [id, "a", [], id, ["a", id]].entries()) await cluster.publish(rooms, "n", value, { namespace });
+    const targets = [{ rooms: [id] }, { rooms: ["a"] }, { all: true }, { rooms: [id] }, { rooms: ["a", id] }];
+    for (const [value, target] of targets.entries()) await cluster.api("publish", { namespace, ...target, event: "n", args: [value] });
     await becomes(() => [log, events], [[1, 4], [[2, []], [3, [id]], [4, [id]]]]);
   });
 

@@ -38,6 +38,14 @@ concurrently("renew-tokens", () => {
     await hasMembers(ada.room, 0);
   });
 
+  it("also replaces the room token of a client that was away", async (t) => {
+    const ada = await holder(t);
+    const [seen, { id }] = [await follow(ada.client, ada.room), ada.client.state.get()];
+    ada.denied = ada.room;
+    await ada.offline(() => renew(ada));
+    await becomes(() => [codesOf(seen), ada.client.state.get().id], [["forbidden"], id]);
+  });
+
   it("also replaces a room token that was on its way", async (t) => {
     const [ada, { open, opened }] = [await holder(t), gate()];
     ada.delay = opened;

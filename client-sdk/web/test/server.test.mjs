@@ -78,6 +78,24 @@ concurrently("a server client", () => {
     assert.deepEqual(await readAll(server, room), [1, 2]);
   });
 
+  it("does not publish again if the node has forgotten the key before the retry", async (t) => {
+    const other = await startCluster({ policy: POLICY, flags: ["--groups", "1", "--key-window", "1s"] });
+    t.after(other.stop);
+    const direct = open({ url: `http://${other.nodes[0].api}`, token: other.apiToken });
+    let requests = 0;
+    const lossy = async (url, init) => {
+      const response = await fetch(url, init);
+      if (requests++) return response;
+      // This later key is forgotten no earlier than that of the first attempt.
+      const probe = async () => (await direct.publish("probe", "n", 1, { key: "probe" })).id;
+      const first = await probe();
+      await until(async () => (await probe()) !== first);
+      return new Response("Bad Gateway", { status: 502 });
+    };
+    await failsWith(open({ url: `http://${other.nodes[0].api}`, token: other.apiToken, fetch: lossy }).publish("a", "n", 1), "unknown_outcome");
+    assert.deepEqual(await readAll(direct, "a"), [1]);
+  });
+
   it("passes text and binary data to clients, the history and follow", async (t) => {
     const [server, room] = [open(), unique("open:ä &")];
     const live = await follow(connect(t, () => signer.user("reader")), room);
@@ -205,6 +223,21 @@ concurrently("a signer", () => {
     await becomes(() => log, [1]);
   });
 
+  it("signs a room token that allows only small signals with one name", async (t) => {
+    const [room, limits, errors] = [unique("private:"), { allow: ["signal"], events: ["typing"], bytesMax: 256 }, []];
+    const getToken = (wanted) => (wanted.room ? signer.room("ada", room, limits) : signer.user("ada"));
+    const [client, reader] = [new Client(cluster.nodes[0].url, { getToken, onError: ({ code }) => errors.push(code) }), connect(t, getToken)];
+    t.after(() => client.close());
+    const [{ signals }] = await Promise.all([follow(reader, room), follow(client, room)]);
+    await failsWith(client.publish(room, "typing"), "forbidden");
+    client.signal(room, "other");
+    client.signal(room, "typing", "x".repeat(300));
+    await becomes(() => errors.toSorted(), ["forbidden", "too_large"]);
+    await until(() => client.signal(room, "typing", "short") ?? signals.length);
+    assert.equal(signals[0].data, "short");
+    await failsWith(signer.room("ada", room, { allow: ["publish"], bytes_max: 256 }), "invalid");
+  });
+
   it("signs with a private key", async (t) => {
     const pem = { format: "pem" };
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256", publicKeyEncoding: { type: "spki", ...pem }, privateKeyEncoding: { type: "pkcs8", ...pem } });
@@ -215,11 +248,13 @@ concurrently("a signer", () => {
     await client.publish(unique(), "n").finally(() => client.close());
   });
 
-  it("rejects a weak secret, a missing identity and reserved claims", async () => {
-    for (const options of [{}, { secret: "short" }, { privateKey: "text" }]) assert.throws(() => new TokenSigner(options), { code: "invalid" });
+  it("rejects a weak secret, a missing audience or identity, and reserved claims", async () => {
+    for (const options of [{}, { secret: "short" }, { privateKey: "text" }, { secret: cluster.secret, audience: undefined }]) {
+      assert.throws(() => new TokenSigner({ audience: AUDIENCE, ...options }), { code: "invalid" });
+    }
     await failsWith(signer.user(undefined), "invalid");
     await failsWith(signer.user("ada", { claims: { sub: "admin" } }), "invalid");
-    await failsWith(new TokenSigner({ privateKey: "text", algorithm: "ES256" }).user("ada"), "invalid");
+    await failsWith(new TokenSigner({ privateKey: "text", algorithm: "ES256", audience: AUDIENCE }).user("ada"), "invalid");
   });
 });
 

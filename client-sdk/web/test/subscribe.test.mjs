@@ -74,7 +74,7 @@ concurrently("a subscription", () => {
       () => client.room("a", { eventsMax: 0 }),
       () => client.presence(""),
       () => new Client(),
-      () => new Client("", { timeout: 0 }),
+      () => new Client("/", { timeout: 0 }),
     ]) assert.throws(action, { code: "invalid" });
     await null;
     assert.equal(client.state.get().status, "idle");
@@ -151,6 +151,60 @@ concurrently("a stored position", () => {
     await becomes(() => first.log, [1, 2]);
     first.unsubscribe();
     assert.deepEqual((await visit(t, storage, room)).log, [2, 3]);
+  });
+
+  for (const [release, lists] of [["0.3.0", [["a", "b"]]], ["0.4.0", [["a"], ["b"]]]]) {
+    it(`continues where version ${release} has stored it`, async (t) => {
+      const [storage, prefix] = [memoryStorage(), unique()];
+      const { offset } = await cluster.publish(`${prefix}a`, "n", 1);
+      for (const list of lists) storage.setItem(`roomcast:["${cluster.nodes[0].url}","ada","inbox",[${list.map((name) => `"${prefix}${name}"`)}]]`, offset);
+      await fill(`${prefix}b`, [2]);
+      await fill(`${prefix}a`, [3]);
+      for (const log of [[2, 3], []]) assert.deepEqual((await visit(t, storage, [`${prefix}b`, `${prefix}a`])).log, log);
+    });
+  }
+
+  for (const [failure, handler] of [["throws", fail], ["rejects", async () => fail()]]) {
+    it(`does not pass the server's event if its handler ${failure}, and its subscription ends`, async (t) => {
+      const [storage, room] = [memoryStorage(), unique()];
+      const { client } = await user(t, { sub: "ada", storage, url: cluster.nodes[0].url });
+      const options = { persist: "inbox", onEvent: ({ data }) => data === 2 && handler() };
+      const first = await follow(client, room, options);
+      await fill(room, [1, 2, 3]);
+      await becomes(() => [first.log, codesOf(first)], [[1, 2], ["callback_failed"]]);
+      assert.equal(first.errors[0].cause.message, "an intended failure");
+      first.setRooms(room);
+      await failsWith(first.ready, "callback_failed");
+      assert.deepEqual([first.log, (await visit(t, storage, room)).log], [[1, 2, 2], [2, 3]]);
+    });
+
+    it(`passes a client's event as a gap if its handler ${failure}, but only after onGap has succeeded`, async (t) => {
+      const [storage, room, eve] = [memoryStorage(), unique(), await user(t)];
+      const onEvent = ({ data }) => data === "hostile" && handler();
+      const first = await visit(t, storage, room, { onEvent, onGap: () => gate().opened });
+      for (const value of ["hostile", "next"]) await eve.client.publish(room, "n", value);
+      await becomes(() => [first.log, first.gaps, codesOf(first)], [["hostile", "gap"], [{ rooms: [room] }], ["callback_failed"]]);
+      first.unsubscribe();
+      for (const log of [["hostile", "gap", "next"], []]) assert.deepEqual((await visit(t, storage, room, { onEvent })).log, log);
+    });
+  }
+
+  it("does not pass a deletion whose handler has failed", async (t) => {
+    const [storage, room, deleted] = [memoryStorage(), unique(), []];
+    (await visit(t, storage, room)).unsubscribe();
+    const { offset } = await cluster.publish(room, "n", 1);
+    await cluster.api("delete-event", { offset });
+    await failsWith(visit(t, storage, room, { onDelete: fail }), "callback_failed");
+    await visit(t, storage, room, { onDelete: ({ id }) => deleted.push(id) });
+    assert.deepEqual(deleted, [offset]);
+  });
+
+  it("causes a gap if the very first event has failed, because last may omit that event later", async (t) => {
+    const [storage, room] = [memoryStorage(), unique()];
+    await fill(room, [1]);
+    await failsWith(visit(t, storage, room, { last: 1, onEvent: fail }), "callback_failed");
+    await fill(room, [2]);
+    assert.deepEqual((await visit(t, storage, room, { last: 1 })).log, ["gap", 2]);
   });
 
   it("is not moved back by a slower tab", async (t) => {

@@ -72,7 +72,7 @@ concurrently("generated events", () => {
       let state = seed * 7919;
       const pick = (choices) => choices[(state = (state * 48271) % 2147483647) % choices.length];
       const room = unique();
-      const kinds = [{}, { auth: { meta: true } }, { auth: { subscriber: "jobs" } }, { transports: ["polling"] }];
+      const kinds = [{}, { auth: { meta: true } }, { auth: { subscriber: "jobs", ack: "received" } }, { transports: ["polling"] }];
       const strict = await Promise.all(kinds.map((options) => stock(t, room, options)));
       const lenient = await stock(t, room, { isLenient: true, auth: { meta: true } });
       const [web, printed] = [await follow((await user(t)).client, room), rust(t, room)];
@@ -105,7 +105,7 @@ concurrently("an event that is too large for its reader", () => {
 
   it("is a gap for a subscriber, which `explain` and a metric report", async (t) => {
     const room = unique();
-    const [{ socket, log }, other] = [await stock(t, room, { ...LIMITED, auth: { subscriber: "jobs" } }), await stock(t, room)];
+    const [{ socket, log }, other] = [await stock(t, room, { ...LIMITED, auth: { subscriber: "jobs", ack: "received" } }), await stock(t, room)];
     const offsets = [];
     for (const value of [1, LARGE, 2]) offsets.push((await cluster.publish(room, "n", value)).offset);
     await becomes(() => [[...new Set(log)].slice(-3), other.log], [offsets.with(1, `!${offsets[1]}`), offsets]);
@@ -124,11 +124,31 @@ concurrently("an event that is too large for its reader", () => {
     await becomes(() => log, [1, "gap", 2]);
   });
 
+  it("is a gap for the client if it is private", async (t) => {
+    const log = [];
+    const ada = await user(t, { socket: LIMITED, onEvent: ({ data }) => log.push(data), onGap: ({ rooms }) => log.push(rooms) });
+    const { id } = await ada.connect();
+    await fill(id, [1, LARGE, 2]);
+    await becomes(() => log, [1, [id], 2]);
+  });
+
   it("does not keep a subscription from reading the history, nor does a page that is too large", async (t) => {
     const [room, medium] = [unique(), range(0, 4).map((number) => `${number}`.repeat(40_000))];
     await fill(room, [1, LARGE, ...medium]);
     const { log } = await follow((await user(t, { socket: LIMITED })).client, room, { last: 10 });
     assert.deepEqual(log, ["gap", 1, ...medium]);
+  });
+
+  it("is a gap on the room's last page after many deletions", async (t) => {
+    const [{ client }, room] = [await user(t, { socket: LIMITED }), unique()];
+    await fill(room, [1]);
+    for (const spam of range(0, 30)) await cluster.api("delete-event", { offset: (await cluster.publish(room, "n", spam)).offset });
+    await fill(room, [LARGE, 2]);
+    for (const read of range(0, 6)) {
+      const { log, unsubscribe } = await follow(client, room, { last: 10 });
+      assert.deepEqual(log, ["gap", 1, 2], `read ${read} has delivered ${log}`);
+      unsubscribe();
+    }
   });
 
   it("is a gap on the room's last page, also if the node omits it at once", async (t) => {

@@ -33,7 +33,7 @@ export class Chat {
     this.user = user;
     this.inbox = `user:${user.name}`;
     /** @type {Client<Events, Profile>} */
-    this.client = new Roomcast.Client(document.body.dataset.cluster ?? "", {
+    this.client = new Roomcast.Client(document.body.dataset.cluster ?? "/", {
       getToken: ({ room }) => (room ? this.roomToken(room) : loginToken(user)),
       needsRoomToken: (name) => this.rooms.some((room) => room.peer && room.name === name),
       // A message waits through an outage, but not beyond the five minutes for which the cluster remembers its key.

@@ -22,6 +22,9 @@ type Outcome = { ok: true; offset: string } | { ok: false; error: WireError };
 
 interface Publish {
   json: string;
+  hasKey: boolean;
+  /** When the first attempt that may have been applied was sent. The wall clock also runs while the process is suspended. */
+  sentAt: number;
   offset?: string;
   /** The latest failure. */
   failure?: Failure;
@@ -45,6 +48,9 @@ interface Queue {
 
 const isPending = ({ offset, failure, outage }: Publish) => offset === undefined && failure?.isTemporary !== false && !outage?.isLasting;
 
+/** A retry states its age, so that the node rejects it if it may have forgotten the key. */
+const toJson = ({ json, hasKey, uncertain, sentAt }: Publish) => (hasKey && uncertain ? `${json.slice(0, -1)},"age_ms":${Math.max(Date.now() - sentAt, 1)}}` : json);
+
 function nextBatch({ publishes }: Queue): Publish[] {
   const batch: Publish[] = [];
   let length = 0;
@@ -64,10 +70,10 @@ export class Batches {
   constructor(readonly http: Http) {}
 
   /** Returns the event's offset. */
-  async publish(namespace: string, json: string, waitsForCluster: boolean): Promise<string> {
+  async publish(namespace: string, json: string, { hasKey, waitForCluster }: { hasKey: boolean; waitForCluster: boolean }): Promise<string> {
     const queue: Queue = this.#queues.get(namespace) ?? { publishes: new Set(), busyUntil: 0, waiting: new Set(), failures: 0 };
     if (queue.publishes.size >= PENDING_MAX) throw new RoomcastError("overloaded", `${PENDING_MAX} publishes are already pending`);
-    const publish: Publish = { json, uncertain: 0, outage: waitsForCluster ? undefined : this.http.watchOutage() };
+    const publish: Publish = { json, hasKey, sentAt: 0, uncertain: 0, outage: waitForCluster ? undefined : this.http.watchOutage() };
     const deadline = performance.now() + this.http.timeout;
     this.#queues.set(namespace, queue);
     queue.publishes.add(publish);
@@ -100,8 +106,8 @@ export class Batches {
   async #send(queue: Queue): Promise<void> {
     const batch = nextBatch(queue);
     const busyUntil = (queue.busyUntil = performance.now() + TAKEOVER_MS);
-    for (const publish of batch) publish.uncertain++;
-    const body = `{"publishes":[${batch.map(({ json }) => json).join()}]}`;
+    const body = `{"publishes":[${batch.map(toJson).join()}]}`;
+    for (const publish of batch) if (!publish.uncertain++) publish.sentAt = Date.now();
     const results = await this.http.attemptJson<{ outcomes: Outcome[] }>({ route: "publish-batch", body }).then(
       ({ outcomes }) => outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error))),
       (failure: Failure) => failure,

@@ -1,11 +1,11 @@
-import { hasCode, RoomcastError } from "../errors.js";
+import { checkOptions, checkText, hasCode, RoomcastError } from "../errors.js";
 import type { AnyEvents, Member, RoomEvent, Rooms } from "../types.js";
-import { type Arguments, deletedIds, randomKey, roomList } from "../wire.js";
+import { type Arguments, deletedIds, exceptList, randomKey, roomList } from "../wire.js";
 import { Batches } from "./batches.js";
 import { decode, encode, toDeletions, type WireEvent } from "./events.js";
 import { follow } from "./follow.js";
 import { Http } from "./http.js";
-import type { DeleteOptions, FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
+import type { FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
 
 interface WirePage {
   events: WireEvent[];
@@ -17,12 +17,6 @@ interface WirePage {
 interface WireMembers<Data> {
   members: { id: string; identity: string | null; data: Data | null; away: boolean }[];
   next: string | null;
-}
-
-/** The API takes an empty namespace for `/`, which would hide a missing value. */
-function checkNamespace(namespace: string): string {
-  if (namespace && typeof namespace === "string") return namespace;
-  throw new RoomcastError("invalid", "namespace must be a name, such as /chat");
 }
 
 /** Returns a handler that replaces the error for a missing event with a value. An unknown path has the same code. */
@@ -42,15 +36,19 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   #batches: Batches;
 
   constructor(options: ServerOptions) {
+    // A node without a token file needs no token, and an empty one grants nothing.
+    checkOptions({ ...options, token: undefined });
     const { namespace = "/" } = options;
+    checkText("namespace", namespace);
     this.#options = options;
-    this.#namespace = checkNamespace(namespace);
+    this.#namespace = namespace;
     this.#batches = new Batches(new Http(options));
   }
 
   /** Returns a client for another namespace. It shares this client's batches and its choice of node. */
   of(namespace: string): ServerClient<Events, Data> {
-    const other = new ServerClient<Events, Data>({ ...this.#options, namespace: checkNamespace(namespace) });
+    checkText("namespace", namespace);
+    const other = new ServerClient<Events, Data>({ ...this.#options, namespace });
     other.#batches = this.#batches;
     return other;
   }
@@ -62,19 +60,24 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   async publish<Name extends keyof Events & string>(
     rooms: Rooms,
     name: Name,
-    ...[data, { key, except, sender, waitForCluster = false } = {}]: Arguments<Events[Name], [options?: ServerPublishOptions<Data>]>
+    ...[data, options = {}]: Arguments<Events[Name], [options?: ServerPublishOptions<Data>]>
   ): Promise<{ id: string }> {
+    // `null` is a documented value of `key`.
+    checkOptions(options?.key === null ? { ...options, key: undefined } : options);
+    const { key = randomKey(), except, sender, waitForCluster = false } = options;
     const namespace = this.#namespace;
     // The API rejects a whole batch for a field of the wrong type.
     if (typeof name !== "string" || typeof (key ?? "") !== "string") throw new RoomcastError("invalid", "the event's name and key must be texts");
-    if (sender !== undefined && typeof sender?.identity !== "string") throw new RoomcastError("invalid", "the sender's identity must be a text");
-    const target = { namespace, rooms: roomList(rooms), except: except?.length ? roomList(except) : [] };
+    if (sender !== undefined) checkText("the sender's identity", sender.identity);
+    const target = { namespace, rooms: roomList(rooms), except: exceptList(except) };
     const user = sender && { identity: sender.identity, data: sender.data };
-    const json = encode({ ...target, event: name, key: key === null ? key : key || randomKey(), sender: user }, data);
-    return { id: await this.#batches.publish(namespace, json, waitForCluster) };
+    const json = encode({ ...target, event: name, key, sender: user }, data);
+    return { id: await this.#batches.publish(namespace, json, { hasKey: key !== null, waitForCluster }) };
   }
 
-  async history(room: string, { after, before, last, limit }: HistoryOptions = {}): Promise<HistoryPage<Events, Data>> {
+  async history(room: string, options: HistoryOptions = {}): Promise<HistoryPage<Events, Data>> {
+    checkOptions(options);
+    const { after, before, last, limit } = options;
     const rooms = roomList(room);
     const query = { namespace: this.#namespace, room, after, before, last, limit };
     const { events, more, complete, offset } = await this.#batches.http.call<WirePage>({ route: "history", query });
@@ -89,6 +92,7 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
 
   /** Returns the event with this ID, or `null` if it is deleted or no longer retained. */
   async event(id: string): Promise<RoomEvent<Events, Data> | null> {
+    checkText("id", id);
     const entry = await this.#batches.http.call<WireEvent>({ route: "event", query: { namespace: this.#namespace, offset: id } }).catch(ifMissing(null));
     return entry && !deletedIds(entry) ? (decode(entry, entry.rooms) as RoomEvent<Events, Data>) : null;
   }
@@ -97,13 +101,14 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
    * Removes an event from the history and from the clients' stores, also of clients that are away. Returns false if the cluster no
    * longer retains the event. Clients are then not notified.
    */
-  async deleteEvent(id: string, { notify = true }: DeleteOptions = {}): Promise<boolean> {
-    const body = { namespace: this.#namespace, offset: id, ...(notify && { notify }) };
-    return this.#post("delete-event", body).then(() => true, ifMissing(false));
+  async deleteEvent(id: string): Promise<boolean> {
+    checkText("id", id);
+    return this.#post("delete-event", { namespace: this.#namespace, offset: id }).then(() => true, ifMissing(false));
   }
 
   /** Yields the events of up to 100 rooms, each once and in order. It reconnects without a time limit. */
   follow(rooms: Rooms, options: FollowOptions = {}): AsyncGenerator<RoomEvent<Events, Data>, void> {
+    checkOptions(options);
     return follow(this.#batches.http, this.#namespace, roomList(rooms), options) as AsyncGenerator<RoomEvent<Events, Data>, void>;
   }
 
@@ -125,11 +130,13 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
    * its ID. The revocation lasts 30 days.
    */
   async revoke(whose: { identity: string } | { token: string }): Promise<void> {
+    checkOptions(whose);
     await this.#post("revoke", whose);
   }
 
-  /** Asks a user's connected clients to fetch new tokens, for example after a change of role. */
+  /** Asks a user's clients to fetch new tokens, for example after a change of role. */
   async renewTokens(identity: string): Promise<void> {
+    checkText("identity", identity);
     await this.#post("renew-tokens", { namespace: this.#namespace, identity });
   }
 

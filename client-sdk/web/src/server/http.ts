@@ -87,7 +87,7 @@ export class Http {
     if (!this.#urls.length) throw new RoomcastError("invalid", "url must have at least one address");
     // The error of `fetch` would quote the token.
     if (token && !/^[!-~]+$/.test(token.trim())) throw new RoomcastError("invalid", "token is not valid; expected: one token, without its name and scopes");
-    this.#headers = { "content-type": "application/json", "roomcast-fields": "all", ...(token && { authorization: `Bearer ${token.trim()}` }) };
+    this.#headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token.trim()}` }) };
     this.#fetch = fetch;
   }
 

@@ -1,15 +1,22 @@
 import { SignJWT } from "jose/jwt/sign";
 import { importPKCS8 } from "jose/key/import";
-import { checkText, RoomcastError } from "../errors.js";
+import { checkCount, checkOptions, checkText, RoomcastError } from "../errors.js";
 import { randomKey, roomList } from "../wire.js";
 import type { RoomTokenOptions, SignerOptions, TokenOptions, UserTokenOptions } from "./types.js";
 
-/** A node's default `jwt_recheck`. It keeps a connection for this long even if the token is shorter. */
+/** A changed permission applies within this time, and a client renews its token only a few times per hour. */
 const SECONDS = 900;
 /** Nodes reject a shorter secret. */
 const SECRET_BYTES_MIN = 32;
 /** The signer sets these claims. `room_grant` would turn a login token into a room token. */
 const RESERVED = ["sub", "aud", "iss", "iat", "exp", "jti", "data", "room_grant"];
+/** An unknown option of a room token may be a misspelled limit. */
+const ROOM_OPTIONS = ["allow", "events", "bytesMax", "except", "volatile", "namespace", "seconds", "id"];
+
+function checkNames(name: string, list: readonly string[], min: number): void {
+  if (Array.isArray(list) && list.length >= min && list.every((item) => item && typeof item === "string")) return;
+  throw new RoomcastError("invalid", `${name} must be a list of ${min ? "one or more " : ""}names`);
+}
 
 /** Signs the tokens that clients get from `getToken` (docs/guides/permissions.md). `Data` is the type of the `data` claim. */
 export class TokenSigner<Data = unknown> {
@@ -19,6 +26,8 @@ export class TokenSigner<Data = unknown> {
   #key: Uint8Array | CryptoKey | string;
 
   constructor(options: SignerOptions) {
+    checkOptions(options);
+    checkText("audience", options.audience);
     const { secret, privateKey, algorithm = secret && "HS256" } = options;
     if (!secret === !privateKey || !algorithm) throw new RoomcastError("invalid", "a signer needs either secret, or privateKey and algorithm");
     // A file or a variable often ends with a line break, which nodes ignore.
@@ -33,6 +42,8 @@ export class TokenSigner<Data = unknown> {
 
   /** Returns a login token. */
   async user(identity: string, options: UserTokenOptions<Data> = {}): Promise<string> {
+    // `null` is a value of `data`, like any other.
+    checkOptions(options && { ...options, data: undefined });
     const { data, claims = {} } = options;
     const reserved = RESERVED.find((name) => name in claims);
     if (reserved) throw new RoomcastError("invalid", `claims cannot contain ${reserved}`);
@@ -42,8 +53,15 @@ export class TokenSigner<Data = unknown> {
   /** Returns a token with which the user can join one room that the policy does not allow. */
   async room(identity: string, room: string, options: RoomTokenOptions = {}): Promise<string> {
     roomList(room);
-    const { allow = [], namespace = "/" } = options;
-    return this.#sign(identity, { room_grant: { namespace, room, allow: ["join", ...allow].join(" ") } }, options);
+    checkOptions(options);
+    const unknown = Object.keys(options).find((name) => !ROOM_OPTIONS.includes(name));
+    if (unknown) throw new RoomcastError("invalid", `a room token has no option ${unknown}; expected: ${ROOM_OPTIONS.join(", ")}`);
+    const { allow = [], namespace = "/", events, bytesMax, except, volatile } = options;
+    checkNames("allow", allow, 0);
+    if (events !== undefined) checkNames("events", events, 1);
+    if (bytesMax !== undefined) checkCount("bytesMax", bytesMax, 1);
+    const grant = { namespace, room, allow: ["join", ...allow].join(" "), events, bytes_max: bytesMax, except, volatile };
+    return this.#sign(identity, { room_grant: grant }, options);
   }
 
   async #sign(sub: string, claims: object, { seconds = SECONDS, id = randomKey() }: TokenOptions): Promise<string> {

@@ -10,7 +10,7 @@ export interface ServerOptions {
   token?: string;
   /** The default is `/`. */
   namespace?: string;
-  /** The time for a call with its retries, in milliseconds. The default is 30,000. Keep it below the cluster's `key_window`. */
+  /** The time for a call with its retries, in milliseconds. The default is 30,000. */
   timeout?: number;
   /** Replaces the global function, for example to trust a private certificate authority. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
@@ -27,21 +27,13 @@ export interface ServerPublishOptions<Data = unknown> {
   waitForCluster?: boolean;
 }
 
-export interface DeleteOptions {
-  /** Whether the event's rooms get a notice, with which clients remove the event. The default is true, which needs feature level 10. */
-  notify?: boolean;
-}
-
 /** Selects a page. Without `after`, `before` and `last`, it starts at the oldest retained event. */
 export interface HistoryOptions {
   /** The ID of an event, or a page's `next`. */
   after?: string;
   /** Reads backward from the ID of an event, or from a page's `next`. */
   before?: string;
-  /**
-   * Starts at this many of the newest events and deletions. To scroll back from there, pass the first event's ID as `before`, or
-   * `next` if the page has only deletions.
-   */
+  /** Starts at this many of the newest events. To scroll back from there, pass the first event's ID as `before`. */
   last?: number;
   /** The default and the maximum are 500. A page of large events has fewer. */
   limit?: number;
@@ -50,7 +42,7 @@ export interface HistoryOptions {
 export interface HistoryPage<Events = AnyEvents, Data = unknown> {
   /** Oldest first. */
   readonly events: readonly RoomEvent<Events, Data>[];
-  /** The deletions in the page's range. They count toward `last` and `limit`. */
+  /** The deletions in the page's range, which count toward `limit`. A page that was read with `last` or `before` has none. */
   readonly deletions: readonly Deletion[];
   /** Whether another page follows. */
   readonly more: boolean;
@@ -84,7 +76,7 @@ export interface SignerOptions {
   /** The `kid` under which the nodes know the public key. */
   keyId?: string;
   /** The nodes' `jwt_audience`. */
-  audience?: string;
+  audience: string;
   /** The nodes' `jwt_issuer`. */
   issuer?: string;
 }
@@ -103,11 +95,21 @@ export interface UserTokenOptions<Data = unknown> extends TokenOptions {
   claims?: Record<string, unknown>;
 }
 
-export type Permission = "publish" | "history" | "members" | "presence" | "sender";
+/** `signal` allows only volatile events. */
+export type Permission = "publish" | "signal" | "history" | "members" | "presence" | "sender";
 
+/** A limit that a token omits comes from the policy's rules for the room. */
 export interface RoomTokenOptions extends TokenOptions {
   /** The permissions in addition to `join`. */
   allow?: readonly Permission[];
+  /** Limits `publish` and `signal` to these event names, which may end with `*`. The list cannot be empty. */
+  events?: readonly string[];
+  /** Limits the size of each event, in bytes. */
+  bytesMax?: number;
+  /** Whether an event may exclude other sockets than its publisher's. */
+  except?: boolean;
+  /** With `false`, `publish` allows no volatile events. */
+  volatile?: boolean;
   /** The default is `/`. */
   namespace?: string;
 }

@@ -12,7 +12,7 @@ import { openTab, PHONE } from "./tab.mjs";
 
 /** How long a node accepts a token, including the 30 seconds after `exp`. */
 const TOKEN_SECONDS = 8;
-const SHORT_TIMES = "--jwt-recheck 1s --resume-window 3s --retention 3s --retention-min 3s --ping-interval-ms 1000 --ping-timeout-ms 3000";
+const SHORT_TIMES = "--resume-window 3s --retention 3s --retention-min 3s --ping-interval-ms 1000 --ping-timeout-ms 3000";
 const MESSAGES = "article p";
 const RELEASES = ["Version 2 is tagged", "The notes are online", "The archives too"];
 const NOTICES = ".inbox li p";

@@ -48,12 +48,11 @@ export class Access {
     return this.#post("renew-tokens", { identity: user });
   }
 
-  /** Checks that the session has the current room tokens. The client may have missed a request while it was away. */
+  /** Checks that the session has the current room tokens. */
   async checkGrants(page) {
     const isPromoted = this.#promoted.has(page.user);
     for (const room of new Set(page.readers.flatMap(({ rooms }) => rooms).filter(needsToken))) {
       const isCurrent = isPromoted === (await page.client.call("members", room).then(() => true, () => false));
-      if (!isCurrent) await this.#post("renew-tokens", { identity: page.user });
       soon(isCurrent, `${page.name} has an outdated token for ${room}`);
     }
   }

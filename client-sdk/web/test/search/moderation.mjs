@@ -22,7 +22,7 @@ export class Moderation {
       this.#events.push({ id: offset, sent });
     }
     for (const event of victims.flatMap((distance) => this.#events.at(-1 - distance) ?? [])) {
-      await cluster.api("delete-event", { namespace, offset: event.id, notify: true });
+      await cluster.api("delete-event", { namespace, offset: event.id });
       event.isDeleted = true;
       this.run.count("deletions");
     }

@@ -61,9 +61,13 @@ function checkGaps(run, history, reader) {
   // If a room token expires during the join with its successor, the node removes the client after that join. No event may be lost.
   const canBeRemoved = (room) => run.program.hasShortGrants && needsToken(room) && rooms.length > 1;
   const isPossible = (room) => rooms.includes(room) && (canLoseEvents(run, room) || canBeRemoved(room));
+  const failures = family(run, reader).flatMap(({ failures = [] }) => failures);
   for (const gap of reader.gaps) {
-    assert.ok(gap.rooms.length && gap.rooms.every(isPossible), `${name} has a false gap in ${gap.rooms}`);
-    const hasCause = page.reconnects.some(({ time, isLost }) => time > opened && time < gap.time && (isLost || last))
+    const earlier = failures.filter(({ time }) => time < gap.time);
+    // A handler has failed at a client's event in this room, or before the room had a position.
+    const hasFailed = (room) => earlier.some(({ publish, hadPosition }) => !hadPosition || (publish.page && publish.rooms.includes(room)));
+    assert.ok(gap.rooms.length && gap.rooms.every((room) => isPossible(room) || hasFailed(room)), `${name} has a false gap in ${gap.rooms}`);
+    const hasCause = earlier.length || page.reconnects.some(({ time, isLost }) => time > opened && time < gap.time && (isLost || last))
       || family(run, reader).some((other) => other !== reader && other.opened < gap.time)
       || (run.program.hasShortGrants && rooms.some(needsToken))
       || (run.canHaveHoles && (last || reader.requested))
@@ -76,8 +80,9 @@ function checkSubscription(run, history, reader) {
   const { name, rooms, deliveries } = reader;
   const { min, max } = start(run, history, reader);
   const gaps = family(run, reader).flatMap(({ gaps }) => gaps);
+  const isSkipped = (event) => event.page && family(run, reader).some(({ failures }) => failures.some(({ publish }) => publish === event));
   /** The application must have reloaded a room of the event after its publish, and before the next event. */
-  const isExcused = (event, before) => shared(event.rooms, rooms).every((room) => canLoseEvents(run, room))
+  const isExcused = (event, before) => (isSkipped(event) || shared(event.rooms, rooms).every((room) => canLoseEvents(run, room)))
     && gaps.some((gap) => gap.time > event.sent && gap.finished < before && shared(gap.rooms, event.rooms).length);
 
   let next;

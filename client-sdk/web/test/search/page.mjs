@@ -17,6 +17,9 @@ const [SHORT_LOGIN_S, SHORT_GRANT_S] = [-26, -22];
 /** Later tokens are long, so that a program also ends on a machine that needs seconds for each request. */
 const SHORT_TOKENS_MS = 25_000;
 
+/** Each failure restarts a persisted subscription, so its later calls succeed. */
+const PERSISTED_CALLS_FAILING = 8;
+
 const observedTransport = (page, name) => class extends (name === "polling" ? NodeXHR : NodeWebSocket) {
   onPacket(packet) {
     const session = /"roomcast:session",(\{.*?\})/.exec(packet.data)?.[1];
@@ -37,6 +40,8 @@ export class Page {
   guarded = new Counter(this, "guarded");
   /** The times of new links, and whether each has lost the session. */
   reconnects = [];
+  /** The time of the first link. */
+  connectedAt = Infinity;
   isClosed = false;
   /** The number of attempts to connect. */
   attempts = 0;
@@ -48,12 +53,14 @@ export class Page {
     Object.assign(this, { run, tab, user, name: run.name("page"), data: { name: user } });
     const { isMinified, transports, timeout, webSocketFault } = run.program;
     const chosen = !webSocketFault && { transports: transports.map((name) => observedTransport(this, name)) };
+    const { record, options } = run.direct.open(this);
+    this.direct = record;
     this.client = new (isMinified ? globalThis.Roomcast : modules).Client(tab.proxy.url + run.namespace, {
       timeout,
       socket: { ...chosen, reconnectionDelay: 80, reconnectionDelayMax: 1000 },
       storage: { getItem: (key) => tab.storage.get(key), setItem: (key, value) => this.isClosed || tab.storage.set(key, value) },
       getToken: ({ room }) => this.#getToken(room),
-      onEvent: (event) => run.fail(new Error(`${this.name} got a direct event: ${event.name}`)),
+      ...options,
       onError: (error) => this.#onError(error),
     });
     this.client.state.subscribe((state) => this.#onState(state));
@@ -98,7 +105,7 @@ export class Page {
     if (this.id) {
       this.reconnects.push({ time: this.run.now(), isLost: id !== this.id });
       this.run.count(id === this.id ? "recoveries" : "lost sessions");
-    }
+    } else this.connectedAt = this.run.now();
     this.id = id;
   }
 
@@ -120,9 +127,11 @@ export class Page {
 
   #subscribe(reader, whileOpen) {
     const { run } = this;
-    const { name, rooms, last, persist, handler } = Object.assign(reader, { deliveries: [], pages: [] });
+    const { name, rooms, last, persist, handler } = Object.assign(reader, { deliveries: [], pages: [], failures: [] });
     const signals = new Set();
     let isBusy = false;
+    let calls = 0;
+    const hasPosition = () => !last || reader.deliveries.length > 0 || reader.ready < Infinity;
     /** The work of a closed page is lost. */
     const finish = (record) => {
       isBusy = false;
@@ -137,13 +146,15 @@ export class Page {
 
     const onEvent = whileOpen((event) => {
       const delivery = begin(reader.deliveries, { publish: run.ledger.identify(event, rooms) });
-      const count = reader.deliveries.length;
+      const count = ++calls;
       if (count < 100) run.log(`${name} gets event ${event.data.number} at ${event.id}`);
       run.count("events");
       const complete = () => {
         finish(delivery);
         if (handler === "unsubscribing" && count === 4) this.unsubscribe(reader);
-        if (["throwing", "rejecting"].includes(handler) && count % 2) throw PLANNED;
+        if (!["throwing", "rejecting"].includes(handler) || !(count % 2) || (persist && count > PERSISTED_CALLS_FAILING)) return;
+        if (persist) reader.failures.push({ publish: reader.deliveries.pop().publish, hadPosition: hasPosition(), time: run.log(`${name} fails at event ${event.data.number}`) });
+        throw PLANNED;
       };
       if (handler === "slow" && count < 40) return sleep([400, 2, 60, 10, 30][count % 5]).then(complete);
       return handler === "rejecting" ? Promise.resolve().then(complete) : complete();
@@ -164,13 +175,25 @@ export class Page {
     });
 
     // The counter covers lists that share the positions of some rooms.
-    const { ready, loadOlder, unsubscribe } = this.client.subscribe(rooms, { last, persist: persist && `${persist} ${rooms}`, onEvent, onGap, onSignal });
-    ready.then(() => (reader.ready = run.log(`${name} is ready`)), (error) => reader.isClosed || run.fail(error));
-    reader.stop = unsubscribe;
-    reader.loadOlder = (count) => loadOlder(count).then((page) => {
+    const subscription = this.client.subscribe(rooms, { last, persist: persist && `${persist} ${rooms}`, onEvent, onGap, onSignal, onError });
+    const isPlanned = (error) => reader.isClosed || error.cause === PLANNED;
+    function awaitReady() {
+      subscription.ready.then(() => (reader.ready = Math.min(reader.ready, run.log(`${name} is ready`))), (error) => isPlanned(error) || run.fail(error));
+    }
+    /** Only the server's event can end the subscription. The application then starts it again. */
+    function onError(error) {
+      assert.ok(error.cause === PLANNED && !reader.failures.at(-1).publish.page, `${name} has ended with ${error.code}`);
+      run.count("subscriptions ended by a handler");
+      if (reader.isClosed) return;
+      subscription.setRooms(rooms);
+      awaitReady();
+    }
+    awaitReady();
+    reader.stop = subscription.unsubscribe;
+    reader.loadOlder = (count) => subscription.loadOlder(count).then((page) => {
       reader.pages.push({ ...page, count, events: page.events.map((event) => run.ledger.identify(event, rooms)) });
       run.count("older events", page.events.length);
-    }, (error) => assert.ok(reader.isClosed || this.#isTimeout(error), `loadOlder of ${name} failed with ${error.code}`));
+    }, (error) => assert.ok(isPlanned(error) || this.#isTimeout(error), `loadOlder of ${name} failed with ${error.code}`));
   }
 
   #listen(reader, whileOpen) {

@@ -53,6 +53,7 @@ const anyStep = weighted(
   [10, step("publish", { rooms: weighted([6, rooms], [1, pick([TEAM], [TEAM, 0])]), count: pick(1, 1, 2, 6, 30), hasKeys: oneIn(4), abortAfter: weighted([3, pick(undefined)], [1, pick(0, 3, 100)]) })],
   [3, step("publishAndLeave", { which, count: pick(1, 2, 6), isAway: oneIn(2) })],
   [10, step("backend", { batch })],
+  [4, step("direct", { isAway: oneIn(2) })],
   [3, step("signal", { rooms })],
   [6, step("loadOlder", { which, count: pick(1, 2, 5, 700) })],
   [3, step("status", { status: pick(null, "busy", { mood: 1 }) })],

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { startProxy } from "../support/proxy.mjs";
 import { Access } from "./access.mjs";
 import { checkTrack } from "./counter.mjs";
+import { Direct } from "./direct.mjs";
 import { eventually, soon, soonEqual } from "./eventually.mjs";
 import { Ledger } from "./ledger.mjs";
 import { Moderation } from "./moderation.mjs";
@@ -67,6 +68,7 @@ const STEPS = {
     return Promise.all([outage, ...publishes]);
   },
   backend: (run, tab, { batch }) => run.publish(batch),
+  direct: (run, tab, { isAway }) => (isAway ? offline(tab, () => run.direct.publish(tab.page)) : run.direct.publish(tab.page)),
   async signal(run, tab, { rooms }) {
     for (const ms of [0, 300, 1000]) {
       await sleep(ms);
@@ -100,6 +102,7 @@ const STEPS = {
     // Long-polling survives a cut between two requests, and the client would then hear of its disconnect.
     await eventually(() => soon(page.isClosed || page.attempts > attempts, `${page.name} does not try to reconnect`));
     if (page.id) await run.cluster.api("disconnect-sockets", { namespace: run.namespace, rooms: [page.id] });
+    await run.direct.publish(page);
   }),
   changeInConnect(run, tab, step) {
     tab.page.duringConnect = () => {
@@ -118,6 +121,7 @@ const STEPS = {
 
 class Run {
   ledger = new Ledger(this);
+  direct = new Direct(this);
   tabs = [];
   /** The readers of all pages, including closed ones. */
   readers = [];
@@ -219,6 +223,7 @@ class Run {
       for (const { page } of this.tabs) soon(page.isConnected, `${page.name} is not connected`);
       for (const { page } of this.tabs) await this.access.reconcile(page);
       for (const { page } of this.tabs) this.moderation.check(page);
+      for (const { page } of this.tabs) this.direct.check(page);
       await this.ledger.readHistory();
       this.ledger.check();
       for (const reader of this.readers) if (reader.kind !== "presence") checkReader(this, reader);

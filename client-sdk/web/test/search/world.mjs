@@ -23,7 +23,7 @@ const policy = `"plain:*" = "join ${PERMISSIONS}"
 "order:*" = "history sender"
 `;
 const flags = ["--retention-by-namespace", "/org-long*=10m/10m,/org-brief*=2s/2s", "--retention-count", `${RETENTION_COUNT}`,
-  "--resume-window", "3s", "--jwt-recheck", "1s"];
+  "--resume-window", "3s"];
 
 export async function startWorld() {
   const cluster = await startCluster({ policy, flags, members: 3, gateways: 1, isReference: true });

@@ -19,7 +19,7 @@ export function writeReference(cluster, policy) {
   cluster.ca = cluster.issue("service");
   cluster.issue("peer");
   return {
-    flags: ["--config", cluster.write("node.toml", `strict = true\n${config.slice(config.indexOf("# Clients"))}`)],
+    flags: ["--config", cluster.write("node.toml", config.slice(config.indexOf("# Clients")))],
     audience: /^jwt_audience *= "(.*?)"/m.exec(config)[1],
     algorithm: "RS256",
     sign: (text) => sign("sha256", Buffer.from(text), privateKey),

@@ -19,5 +19,7 @@ for await (const event of server.follow("a")) if (event.name === "chat") event.d
 (await server.members("a"))[0]?.data?.name satisfies string | undefined;
 
 // @ts-expect-error The claim has the wrong type.
-await new TokenSigner<{ name: string }>({ secret: "" }).user("ada", { data: { name: 1 } });
+await new TokenSigner<{ name: string }>({ secret: "", audience: "" }).user("ada", { data: { name: 1 } });
+// @ts-expect-error A token needs an audience.
+new TokenSigner({ secret: "" });
 new Answers(server).record("id", new ReadableStream<number>()).stream satisfies ReadableStream<number>;
