@@ -35,15 +35,13 @@ pub(super) fn services(node: &Node) -> Services {
 }
 
 /// Without a token file, a production node rejects all application requests.
-pub(super) fn auth(config: &NodeConfig, node: &Node, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
+pub(super) fn auth(config: &NodeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
     match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => {
-            let report = Arc::clone(&node.config_report);
-            let reloaded = move |tokens: &_| report.api_tokens_reloaded(tokens);
-            let tokens = secrets::of_api(tokens, config.is_strict, tasks, reloaded)?;
+            let tokens = secrets::of_api(tokens, tasks)?;
             Ok(ApiAuth::watching(tokens, config.api.open))
         }
-        (None, Mode::Development) => Ok(ApiAuth::new(Access::Open)),
+        (None, Mode::Development) => Ok(ApiAuth::for_development(config.sites())),
         (None, Mode::Production) => Ok(ApiAuth::new(Access::Closed)),
     }
 }

@@ -10,7 +10,7 @@ use roomcast_platform::shutdown::Tasks;
 use super::ConfigReport;
 use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};
-use crate::config::{Mode, NodeConfig, Permissions, Warning};
+use crate::config::{Mode, NodeConfig, Permissions};
 use crate::pubsub::Authorizer;
 use crate::socketio::Namespaces;
 
@@ -20,7 +20,6 @@ pub(super) struct ClientAccess {
     pub(super) permits: Option<Authorizer>,
     pub(super) tokens: Option<Arc<TokenVerifier>>,
     is_development: bool,
-    is_strict: bool,
     /// The namespace of the Socket.IO Admin UI, which has its own password.
     admin_ui: Option<String>,
 }
@@ -49,7 +48,6 @@ impl ClientAccess {
             permits: config.policy_file.as_ref().map(open).transpose()?,
             tokens,
             is_development,
-            is_strict: config.is_strict,
             admin_ui: config.observing.admin_ui.clone(),
         })
     }
@@ -88,7 +86,7 @@ impl ClientAccess {
     /// Checks tokens and the policy's restrictions on connecting before any handler runs.
     pub(super) fn protect(&self, namespaces: Namespaces) -> Namespaces {
         let mut namespaces = namespaces.with_authenticator(self.guard());
-        namespaces.requires_subscriber_identity = self.is_strict && !self.is_development;
+        namespaces.requires_subscriber_identity = !self.is_development;
         match &self.permits {
             Some(permits) => permits.restrict(namespaces, self.admin_ui.clone()),
             None => namespaces,
@@ -111,17 +109,9 @@ impl ClientAccess {
 
 fn read_policy(path: &Path, config: &NodeConfig) -> Result<Permissions, String> {
     let policy = Permissions::read(path)?;
-    if config.is_strict
-        && let Err((problem, expected)) = config.check_policy(&policy)
-    {
-        return Err(format!("the policy {problem}; expected: {expected}"));
-    }
-    match Warning::of_policy(&policy)
-        .into_iter()
-        .find(Warning::is_strict_error)
-    {
-        Some(warning) if config.is_strict => Err(warning.to_error().to_string()),
-        _ => Ok(policy),
+    match config.check_policy(&policy) {
+        Ok(()) => Ok(policy),
+        Err((problem, expected)) => Err(format!("the policy {problem}; expected: {expected}")),
     }
 }
 
@@ -134,26 +124,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_strict_reload_rejects_a_near_miss_only_if_it_admits_strangers() {
+    fn a_reload_rejects_a_mistake() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let mut config = NodeConfig::defaults();
-        (config.is_strict, config.jwt.secret_file) = (true, Some("secret".into()));
+        config.jwt.secret_file = Some("secret".into());
         for (line, is_accepted) in [
             ("", true),
             ("connect = { allow = 'join', when.a = 1 }", false),
         ] {
-            std::fs::write(&file, format!("['/']\n'a ' = 'join'\n{line}")).unwrap();
+            std::fs::write(&file, format!("['/']\na = 'join'\n{line}")).unwrap();
             assert_eq!(read_policy(file.path(), &config).is_ok(), is_accepted);
         }
     }
 
     #[test]
-    fn a_strict_reload_rejects_a_policy_that_admits_no_client() {
+    fn a_reload_rejects_a_policy_that_admits_no_client() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "['/']\nlobby = 'join'").unwrap();
         let mut config = NodeConfig::defaults();
-        assert_eq!(read_policy(file.path(), &config).err(), None);
-        config.is_strict = true;
         let error = read_policy(file.path(), &config).err().unwrap();
         assert!(error.contains("no client could connect"), "{error}");
         config.jwt.secret_file = Some("secret".into());

@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::{edge, metrics};
 
-use crate::config::{ApiTokens, ConfigErrors, KeyFiles, NodeConfig, Permissions, Warning};
+use crate::config::{ConfigErrors, KeyFiles, NodeConfig, Permissions, Warning};
 use crate::diagnostics::Diagnostics;
 
-/// A generated policy can repeat one mistake in every line. `roomcast config check` lists them all.
+/// A bundle of certificates can cause any number. `roomcast config check` lists them all.
 const WARNINGS_MAX: usize = 20;
 /// How often the key files are searched for mistakes. They are at most ten small files, and an
 /// operator who has corrected one waits this long for `status` to agree.
@@ -74,36 +74,25 @@ impl ConfigReport {
         self.publish(&in_effect.0, policy);
     }
 
-    pub(super) fn api_tokens_reloaded(&self, tokens: &ApiTokens) {
-        let (config, policy) = &mut *self.in_effect.lock();
-        let before = config.warnings(policy);
-        config.api.tokens = Some(tokens.clone());
-        if config.warnings(policy) != before {
-            self.publish(config, policy);
-        }
-    }
-
     /// Accepts a reloaded configuration, of which only the cluster settings take effect.
     ///
     /// # Errors
-    /// `strict` rejects them. Like every node setting, it keeps its value until a restart.
+    /// They have a mistake.
     pub(super) fn accept_reload(&self, new: &NodeConfig) -> Result<(), ConfigErrors> {
         let mut in_effect = self.in_effect.lock();
         let (config, policy) = &mut *in_effect;
-        let mut checked = NodeConfig {
+        let checked = NodeConfig {
             cluster: new.cluster.clone(),
             ..config.clone()
         };
-        // A reloaded token file is in effect despite its mistakes, so they block no other change.
-        checked.api.tokens = None;
-        checked.enforce_strict(policy)?;
+        checked.check_mistakes()?;
         config.cluster = checked.cluster;
         self.publish(config, policy);
         Ok(())
     }
 
     fn publish(&self, config: &NodeConfig, policy: &Permissions) {
-        let mut warnings = config.warnings(policy);
+        let mut warnings = config.warnings();
         warnings.extend_from_slice(&self.key_file_warnings.lock());
         let count = warnings.len();
         metrics::config_warnings().set(count as f64);

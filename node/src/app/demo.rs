@@ -18,7 +18,7 @@ pub struct Demo {
     /// This node's process ID.
     pub process: u32,
     /// Handles all other events.
-    pub pubsub: Pubsub,
+    pub(crate) pubsub: Pubsub,
 }
 
 #[async_trait]

@@ -63,7 +63,7 @@ use crate::api::operations::Operations;
 use crate::app::demo::Demo;
 use crate::backend::{BackendDoor, Backends, HubSettings};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
-use crate::config::{Mode, NodeConfig, Policy, Role};
+use crate::config::{CorsOrigins, Mode, NodeConfig, Policy, Role};
 use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
@@ -140,7 +140,7 @@ fn serve_api(
     let tasks = tasks.child();
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
-    let auth = api_port::auth(config, node, &tasks)?.with_memory(&node.memory);
+    let auth = api_port::auth(config, &tasks)?.with_memory(&node.memory);
     let router = api_port::router(node, &auth, &tasks);
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX).within(&node.memory);
     let listener = listener.secured(node.tls.api_port.clone());
@@ -195,6 +195,7 @@ impl ClientSide {
             owners: Some(Arc::<Forwarder>::clone(&forwarder)),
             http: HttpSettings {
                 tls: node.tls.client_port.clone(),
+                sites: config.sites(),
                 trusted_proxies: config.trusted_proxies.clone(),
                 addresses: (&config.rates).into(),
                 ..http
@@ -429,8 +430,9 @@ fn own_settings(config: &NodeConfig) -> OwnSettings {
 /// By default, a production node leaves CORS to the proxy in front of it.
 fn cors(config: &NodeConfig) -> Cors {
     match (&config.http.cors_origins, config.mode) {
+        // The port has already rejected every origin that is neither loopback nor listed.
+        (None | Some(CorsOrigins::Listed(_)), Mode::Development) => Cors::AnyOrigin,
         (Some(origins), _) => origins.into(),
-        (None, Mode::Development) => Cors::AnyOrigin,
         (None, Mode::Production) => Cors::Off,
     }
 }
@@ -441,7 +443,7 @@ fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess)
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
         Mode::Production => {
-            let builtin = Pubsub::without_claims().with_authorizer(permits);
+            let builtin = Pubsub::for_production(permits);
             Arc::new(builtin.limited((&config.rates).into()))
         }
         Mode::Development => Arc::new(demo(config, permits)),

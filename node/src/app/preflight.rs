@@ -32,8 +32,7 @@ impl Preflight {
             HttpSettings::from_config(&config.http, cors(config)),
             &mut errors,
         );
-        let policy = clients.as_ref().map(ClientAccess::permissions);
-        if let Err(mistakes) = config.enforce_strict(&policy.unwrap_or_default()) {
+        if let Err(mistakes) = config.check_mistakes() {
             errors.push(io::Error::new(io::ErrorKind::InvalidInput, mistakes).into());
         }
         if config

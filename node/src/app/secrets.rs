@@ -10,27 +10,14 @@ use tokio::sync::watch;
 
 use crate::config::{self, ApiTokens, NodeConfig, WebhookSecret};
 
-/// Watches the API port's tokens. `report` gets each valid version of the file, with all its lines.
-pub(super) fn of_api(
-    tokens: &ApiTokens,
-    is_strict: bool,
-    tasks: &Tasks,
-    report: impl Fn(&ApiTokens) + Send + Sync + 'static,
-) -> io::Result<watch::Receiver<ApiTokens>> {
+/// Watches the API port's tokens.
+pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {
     let Some(file) = tokens.file().map(str::to_owned) else {
         return Ok(watch::channel(tokens.clone()).1);
     };
     let read = {
         let file = file.clone();
-        move || -> Result<ApiTokens, String> {
-            let tokens = ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)?;
-            report(&tokens);
-            // Even `strict` accepts the rest of the file, because it may also withdraw a token.
-            Ok(match is_strict {
-                true => tokens.without_strict_errors(),
-                false => tokens,
-            })
-        }
+        move || ApiTokens::reload(&file).map_err(|(wrong, _)| wrong)
     };
     follow(open("api-token-file", file, read)?, tasks)
 }
@@ -97,27 +84,6 @@ mod tests {
 
     fn secret(letter: char) -> String {
         format!("whsec_{}\n", letter.to_string().repeat(32))
-    }
-
-    #[tokio::test]
-    async fn a_strict_reload_ignores_a_guessable_token_and_applies_the_other_lines() {
-        let [old, guessable, new] = ["0123456789abcdef", "/org-acme-holdings", "fedcba9876543210"];
-        for is_strict in [false, true] {
-            let file = tempfile::NamedTempFile::new().unwrap();
-            std::fs::write(&file, old).unwrap();
-            let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
-            std::fs::write(&file, format!("a read {guessable}\nb read,/{{b}} {new}")).unwrap();
-            let tasks = Tasks::new();
-            let (report, reports) = std::sync::mpsc::channel();
-            let count = move |all: &ApiTokens| report.send(all.warnings().count()).unwrap();
-            let tokens = of_api(&tokens, is_strict, &tasks, count).unwrap();
-            assert_eq!(reports.try_recv(), Ok(2), "an ignored line is reported too");
-            let tokens = tokens.borrow();
-            assert_eq!(tokens.principal(old), None);
-            assert_eq!(tokens.principal(guessable).is_none(), is_strict);
-            assert_eq!(tokens.principal(new).unwrap().name, "b");
-            tasks.stop();
-        }
     }
 
     #[tokio::test]

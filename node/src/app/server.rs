@@ -105,7 +105,7 @@ impl ServerBuilder {
         self.open("every other", namespace, Namespaces::open_every_other)
     }
 
-    /// Serves namespaces with arbitrary handlers, such as [`crate::pubsub::Pubsub`]. Namespaces
+    /// Serves namespaces with arbitrary handlers. Namespaces
     /// from later calls are added to these.
     pub fn namespaces(mut self, namespaces: Namespaces) -> Self {
         self.namespaces = Some(namespaces);

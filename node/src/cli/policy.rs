@@ -9,7 +9,6 @@ use roomcast_platform::clock::unix_time;
 
 use crate::auth::jwt::{Claims, UnverifiedToken};
 use crate::auth::policy::{Action, EventFacts, Permissions, Rights, Room};
-use crate::config::Warning;
 
 const POLICY: &str = "policy";
 const TOKEN: &str = "token";
@@ -154,11 +153,7 @@ pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
     let permissions = Permissions::read(Path::new(path));
     let permissions =
         permissions.map_err(|problem| invalid_flag(POLICY, format!("`{path}` {problem}")))?;
-    let mut output = evaluate(args, &permissions)?;
-    for warning in Warning::of_policy(&permissions) {
-        write!(output, "\n\nWARNING  {warning}").expect("writing to a String cannot fail");
-    }
-    Ok(output)
+    evaluate(args, &permissions)
 }
 
 fn invalid_flag(flag: &'static str, problem: String) -> PolicyError {

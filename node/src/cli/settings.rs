@@ -2,8 +2,8 @@
 
 use clap::{Arg, ArgMatches, FromArgMatches};
 
+use crate::config::Sources;
 use crate::config::keys::{FILE_KEY, KEYS, Key};
-use crate::config::{Sources, variable_warnings};
 
 /// The flag of `roomcast dev` that stands for `--restart off`.
 pub(super) const NO_RESTART: &str = "no-restart";
@@ -34,7 +34,7 @@ impl SettingFlags {
     /// Merges these flags with the current environment and configuration file.
     pub(super) fn sources(&self) -> Sources {
         let mut sources = Sources::collect(&self.0, &|name| std::env::var_os(name));
-        sources.source_warnings.extend(variable_warnings());
+        sources.check_variables();
         sources
     }
 }

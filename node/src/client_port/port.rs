@@ -20,6 +20,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use roomcast_engine::{CloseReason, DrainPace, Engine, Owners};
 use roomcast_platform::edge::{TcpListener, TcpStream};
+use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::outages::{Activity, Affects};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::tls::{BoundedTls, MaybeTlsStream};
@@ -49,6 +50,8 @@ use crate::config::CLIENT_BUNDLE_FILES;
 /// Bytes of request headers that a response may repeat. nginx marks a node as failed if a
 /// response's head exceeds 4 KiB.
 const ECHOED_BYTES_MAX: usize = 3 * 1024;
+
+static FOREIGN_SITES: LogThrottle = LogThrottle::new();
 
 /// The dependencies and limits of a client port.
 pub struct ClientPortParts {
@@ -290,6 +293,16 @@ async fn route(
         let mut response = respond::head_too_large();
         shared.http.cors.allow(origin, response.headers_mut());
         return response;
+    }
+    let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz") && is_read(&request);
+    if let Some(sites) = shared.http.sites.as_ref().filter(|_| !is_probe)
+        && let Err(message) = sites.check(&request)
+    {
+        // A browser hides the response from the page, so the developer needs this line.
+        FOREIGN_SITES.count(message, |reason, count| {
+            tracing::warn!(reason, count, "rejected a request to the client port");
+        });
+        return respond::text(StatusCode::FORBIDDEN, format!("{message}\n"));
     }
     match request.uri().path() {
         "/healthz" if is_read(&request) => respond::text(StatusCode::OK, "ok\n"),

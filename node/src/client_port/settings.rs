@@ -12,7 +12,7 @@ use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};
 use super::compression::Compression;
 use super::cors::Cors;
-use crate::config::{HttpSection, TrustedProxies};
+use crate::config::{HttpSection, Sites, TrustedProxies};
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 pub const ENGINE_PATH: &str = "/socket.io/";
@@ -25,6 +25,8 @@ pub struct HttpSettings {
     pub path: String,
     /// The CORS policy.
     pub cors: Cors,
+    /// The only origins and hosts that are served. `None` serves all.
+    pub sites: Option<Sites>,
     /// How long a browser may cache a preflight response.
     pub cors_max_age: Option<Duration>,
     /// The name of a cookie that carries the sid in the response to a polling handshake.
@@ -52,6 +54,7 @@ impl HttpSettings {
         Self {
             path: ENGINE_PATH.to_owned(),
             cors: Cors::Off,
+            sites: None,
             cors_max_age: None,
             cookie: None,
             bundle: None,
@@ -75,6 +78,7 @@ impl HttpSettings {
         Ok(Self {
             path: config.path.clone(),
             cors,
+            sites: None,
             cors_max_age: config.cors_max_age,
             cookie: config.cookie.clone(),
             bundle: bundle.map(ClientBundle::load).transpose()?,

@@ -43,7 +43,6 @@ impl NodeConfig {
                 of_set([self.jwt.identity_claim.clone()]),
             ),
             ("mode", mode.to_owned()),
-            ("strict", self.is_strict.to_string()),
             ("jwt-key-sources", key_files.to_owned()),
         ];
         all.map(|(name, value)| (name.to_owned(), value)).into()
@@ -81,7 +80,6 @@ mod tests {
             "jwt-audience": "none",
             "jwt-identity-claim": "2b1232fc0546",
             "mode": "production",
-            "strict": "false",
             "jwt-key-sources": "secret",
         });
         assert_eq!(json!(config.access_digests(&policy)), expected);

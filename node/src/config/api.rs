@@ -7,8 +7,8 @@ use super::tokens::ApiTokens;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ApiSection {
-    /// Without tokens, development mode opens the whole API, and production mode opens only the
-    /// operator endpoints.
+    /// Without tokens, development mode opens the whole API to local callers. Production mode
+    /// opens only the status and the commands, and only on loopback.
     pub(crate) tokens: Option<ApiTokens>,
     pub(crate) open: ApiOpen,
 }
@@ -22,11 +22,9 @@ impl ApiSection {
     }
 }
 
-/// The API endpoints that stay open without a token when API tokens are configured.
+/// The API endpoints that need no token. Neither names a customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ApiOpen {
-    /// `/v1/status`, which shows node addresses, backend names and settings.
-    pub status: bool,
     /// `/metrics`.
     pub metrics: bool,
     /// `/v1/openapi.json` and gRPC reflection, which are identical on all nodes of a version.
@@ -34,15 +32,13 @@ pub struct ApiOpen {
 }
 
 impl ApiOpen {
-    /// The default: all three endpoints are open.
+    /// The default: both endpoints are open.
     pub const ALL: Self = Self {
-        status: true,
         metrics: true,
         openapi: true,
     };
     /// Every endpoint requires a token.
     pub const NONE: Self = Self {
-        status: false,
         metrics: false,
         openapi: false,
     };
@@ -63,10 +59,9 @@ impl ApiOpen {
         if text == "none" {
             return Ok(open);
         }
-        let expected = || "none, or a list of status, metrics and openapi".to_owned();
+        let expected = || "none, or a list of metrics and openapi".to_owned();
         for item in pairs::items(text) {
             match item {
-                "status" => open.status = true,
                 "metrics" => open.metrics = true,
                 "openapi" => open.openapi = true,
                 _ => {
@@ -89,19 +84,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_status_is_a_mistake_only_next_to_limited_tokens() {
-        for (scopes, open, warns) in [
-            ("read,/a", "status", true),
-            ("read,/a", "metrics,openapi", false),
-            ("read", "status", false),
-        ] {
-            let tokens = ApiTokens::parse(&format!("a {scopes} 0123456789abcdef")).unwrap();
-            let warning = crate::config::Warning::of_api(&tokens, ApiOpen::parse(open).unwrap());
-            assert_eq!(warning.is_some(), warns, "{scopes} {open}");
-        }
-    }
-
-    #[test]
     fn api_open_is_a_list_of_routes_or_none() {
         let metrics = ApiOpen {
             metrics: true,
@@ -110,11 +92,11 @@ mod tests {
         for (text, open) in [
             ("none", ApiOpen::NONE),
             ("metrics", metrics),
-            ("openapi, status,metrics", ApiOpen::ALL),
+            ("openapi, metrics", ApiOpen::ALL),
         ] {
             assert_eq!(ApiOpen::parse(text).unwrap(), open, "{text}");
         }
-        for text in ["", "none,status", "all"] {
+        for text in ["", "none,metrics", "status", "all"] {
             assert!(ApiOpen::parse(text).is_err(), "{text}");
         }
     }

@@ -9,7 +9,7 @@ use super::api::ApiOpen;
 use super::cluster::ClusterSection;
 use super::engine::EngineSection;
 use super::error::{ConfigErrors, Invalid};
-use super::http::{HttpSection, switch};
+use super::http::HttpSection;
 use super::keys::{KEYS, Section};
 use super::mode::{Mode, mode};
 use super::observing::ObservingSection;
@@ -24,8 +24,7 @@ const DATA_DIR: &str = "roomcast-data/dev";
 const PORT_SPAN: u32 = 2_000;
 
 /// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
-const PASSED: [&str; 7] = [
-    "strict",
+const PASSED: [&str; 6] = [
     "groups",
     "api-token-file",
     "api-open",
@@ -57,7 +56,7 @@ pub(crate) struct DevSettings {
     pub(crate) restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
     pub(crate) passed: Vec<(&'static str, String)>,
-    /// One warning for each setting that is given but ignored, and for each ambiguous path.
+    /// The warnings about unknown variables.
     pub(crate) warnings: Vec<Warning>,
 }
 
@@ -68,12 +67,6 @@ impl DevSettings {
     /// Returns all configuration errors at once.
     pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, Self::read)
-    }
-
-    /// Whether the nodes run with `strict`.
-    pub(crate) fn is_strict(&self) -> bool {
-        let mut passed = self.passed.iter();
-        passed.any(|(flag, text)| *flag == "strict" && switch(text.trim()) == Ok(true))
     }
 
     fn read(reader: &mut Reader) -> Self {
@@ -87,12 +80,7 @@ impl DevSettings {
         EngineSection::read(reader, cluster.event_bytes_max);
         ApiOpen::read(reader);
         ObservingSection::read(reader);
-        let warnings = [ignored(reader), reader.source_warnings()].concat();
-        if reader.value("strict", switch) {
-            for warning in &warnings {
-                warning.reject(reader);
-            }
-        }
+        reject_unused(reader);
         Self {
             node_count: u16::try_from(node_count).expect("the node count is at most 9"),
             port: u16::try_from(port).expect("the port was checked to be below 65536"),
@@ -102,7 +90,7 @@ impl DevSettings {
             mode: own_mode(reader),
             restart: reader.value("restart", restart),
             passed: passed(reader),
-            warnings,
+            warnings: reader.source_warnings(),
         }
     }
 }
@@ -130,14 +118,15 @@ fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-fn ignored(reader: &Reader) -> Vec<Warning> {
-    let mut flags = reader.explicit_keys(Section::Node);
-    flags.retain(|flag| !is_passed(flag) && !OWN.contains(flag));
-    let warning = |flag| {
-        let problem = "is ignored by `roomcast dev`".to_owned();
-        Warning::new(flag, problem, "no value, or `roomcast serve` instead")
-    };
-    flags.into_iter().map(warning).collect()
+/// Rejects the settings that would have no effect, such as a policy file.
+fn reject_unused(reader: &mut Reader) {
+    for flag in reader.explicit_keys(Section::Node) {
+        if !is_passed(flag) && !OWN.contains(&flag) {
+            let problem = "does not apply to `roomcast dev`".to_owned();
+            let expected = "no value, or `roomcast serve` instead".to_owned();
+            reader.reject(flag, (problem, expected));
+        }
+    }
 }
 
 fn bind(text: &str) -> Result<IpAddr, Invalid> {

@@ -16,8 +16,11 @@ use crate::auth::tokens::{
 
 /// A revocation must outlast every token, and the log stores it for at most 366 days.
 const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
-const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the provider uses \
-    another claim, for example rooms.acme.example or azp=https://app.acme.example";
+/// The settings that name the keys of client tokens.
+pub(super) const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
+pub(super) const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the \
+    provider uses another claim, for example rooms.acme.example or \
+    azp=https://app.acme.example";
 
 impl JwtSettings {
     pub(crate) fn read(reader: &mut Reader, mode: Mode, cors: Option<&CorsOrigins>) -> Self {
@@ -51,13 +54,6 @@ impl JwtSettings {
 
     /// Rejects keys that are set without another key that they depend on.
     fn reject_incomplete(&self, reader: &mut Reader) {
-        const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
-        if !self.issuers.is_empty() && self.audience.is_empty() {
-            let problem =
-                "requires jwt-audience, or tokens issued for other applications would be accepted";
-            let problem = (problem.to_owned(), AUDIENCE_FORM.to_owned());
-            reader.reject_conflict("jwt-issuers", &["jwt-audience"], problem);
-        }
         if self.is_given() {
             return;
         }

@@ -1,4 +1,5 @@
-//! Finds probable mistakes in the files with keys and certificates.
+//! Finds the ignored parts of files with keys and certificates, and private keys that all users
+//! can read. Bundles have such parts on purpose, and a container has only one user.
 //!
 //! The configuration holds only the paths of these files, so each search reads them. It skips an
 //! invalid file, because the code that loads that file reports an error.
@@ -10,7 +11,7 @@ use roomcast_platform::files::{pem, read_limited};
 
 use super::NodeConfig;
 use super::warnings::Warning;
-use crate::auth::tokens::{jwt_public_keys, jwt_secrets};
+use crate::auth::tokens::jwt_public_keys;
 
 /// The labels of PEM blocks that hold certificates in a form that the node does not read.
 const IGNORED_LABELS: [&str; 3] = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
@@ -28,7 +29,6 @@ impl KeyFiles {
         let mut add = |flag, path: Option<&PathBuf>, find: FindMistakes| {
             all.extend(path.map(|path| (flag, path.clone(), find)));
         };
-        add("jwt-secret-file", jwt.secret_file.as_ref(), in_secrets);
         add("jwt-key-file", jwt.key_file.as_ref(), in_public_keys);
         let client = tls.client_port.as_ref();
         let api = tls.api_port.as_ref();
@@ -57,15 +57,9 @@ impl KeyFiles {
     }
 }
 
-fn in_secrets(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
-    let problems = jwt_secrets(path).ok()?.warnings.into_iter();
-    let warning = |problem| Warning::advice(flag, problem, "only a whole secret in each line");
-    Some(problems.map(warning).collect())
-}
-
 fn in_public_keys(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
     let problems = jwt_public_keys(path).ok()?.warnings.into_iter();
-    let warning = |problem| Warning::advice(flag, problem, "only public keys that verify tokens");
+    let warning = |problem| Warning::new(flag, problem, "only public keys that verify tokens");
     Some(problems.map(warning).collect())
 }
 
@@ -74,7 +68,7 @@ fn in_certificates(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
     blocks.retain(|block| IGNORED_LABELS.contains(&block.label.as_str()));
     let warning = |pem::Block { label, line, .. }| {
         let problem = format!("has the block {label} in line {line}, which is ignored");
-        Warning::advice(flag, problem, "a CERTIFICATE block; openssl converts it")
+        Warning::new(flag, problem, "a CERTIFICATE block; openssl converts it")
     };
     Some(blocks.into_iter().map(warning).collect())
 }
@@ -82,6 +76,6 @@ fn in_certificates(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
 fn in_private_key(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
     let is_world_readable = std::fs::metadata(path).ok()?.permissions().mode() & 0o004 != 0;
     let problem = "is readable by all users".to_owned();
-    let warning = Warning::advice(flag, problem, "the permissions that `chmod 600` sets");
+    let warning = Warning::new(flag, problem, "the permissions that `chmod 600` sets");
     Some(Vec::from_iter(is_world_readable.then_some(warning)))
 }

@@ -55,9 +55,6 @@ keys_table! {
          /metrics";
     Node "peer-addr" "IP:PORT" = "127.0.0.1:5000"
         "Listen address of the peer port, for traffic between nodes";
-    Node "firewalled-ports" "NAME,…"
-        "Ports that a firewall protects, so that the node does not warn about their public \
-         addresses: a list of client, api and peer";
     Node "peer-round-trip" "TIME" = "100ms"
         "Longest expected round trip between nodes, up to 500ms; higher values slow down failover";
     Node "feature-level-max" "LEVEL"
@@ -82,19 +79,16 @@ keys_table! {
          cluster is bootstrapped";
     Node "mode" "MODE" = "production"
         "Access mode: production denies clients whatever is not explicitly allowed; development \
-         serves the built-in handler on every namespace, to any origin";
-    Node "strict" "on|off" = "off"
-        "Whether most warnings about probable mistakes in the settings are errors, and the HTTP \
-         API rejects an empty list of rooms. Recommended in production";
+         serves the built-in handler on every namespace, to loopback hosts and origins";
     Node "api-token-file" "FILE"
-        "File with the tokens for the API port, one per line [default: no tokens, which disables \
-         the data API in production]";
+        "File with the tokens for the API port, each on a line NAME SCOPES TOKEN [default: no \
+         tokens, so production serves only the status and commands, on loopback]";
     Node "jwt-issuers" "URL,…"
         "Identity providers whose client tokens are accepted. Their keys are fetched through \
          OpenID discovery";
     Node "jwt-jwks-urls" "[ISSUER=]URL,…"
-        "URL of an issuer's key set (JWKS), which replaces OpenID discovery. With several issuers, \
-         write ISSUER=URL";
+        "URL of an issuer's key set (JWKS), which replaces OpenID discovery. It needs HTTPS, \
+         except on loopback. With several issuers, write ISSUER=URL";
     Node "jwt-identity-claim" "CLAIM" = "sub"
         "Claim of a client token that identifies the user. Its value is a string or an integer";
     Node "jwt-identity-prefixes" "ISSUER=PREFIX,…"
@@ -102,7 +96,7 @@ keys_table! {
          users. Required with several issuers. A prefix may be empty";
     Node "jwt-audience" "AUDIENCE,…"
         "Accepted audiences of client tokens: a value of the aud claim, or CLAIM=VALUE for \
-         another claim. A token must match one of them";
+         another claim. A token must match one of them. Required with any token key";
     Node "jwt-secret-file" "FILE"
         "File with the HS256 secrets that your server signs client tokens with, one per line. \
          Every listed secret is accepted";
@@ -114,8 +108,8 @@ keys_table! {
     Node "jwt-lifetime-max" "TIME" = "30d"
         "Longest lifetime of a client token, from iat to exp. A revocation lasts this long, so set \
          it on every node";
-    Node "api-open" "WHAT,…" = "status,metrics,openapi"
-        "API endpoints that need no token: none, or a list of status, metrics and openapi";
+    Node "api-open" "WHAT,…" = "metrics,openapi"
+        "API endpoints that need no token: none, or a list of metrics and openapi";
     Node "client-tls-cert-file" "FILE"
         "PEM certificate chain for the client port. With it, clients connect over https and wss";
     Node "client-tls-key-file" "FILE"
@@ -254,8 +248,9 @@ keys_table! {
         "Whether requests need a trailing slash after --path: required or optional (Socket.IO's \
          addTrailingSlash)";
     Engine "cors-origins" "ORIGIN,…"
-        "Origins that may use long-polling from a browser (CORS): off, * or a list [default: any \
-         origin in development, off in production]";
+        "Origins that may use long-polling from a browser (CORS): off, * or a list. Development \
+         mode serves only loopback and these origins and their hosts [default: loopback in \
+         development, off in production]";
     Engine "cors-max-age" "TIME"
         "How long browsers may cache the response to a CORS preflight request";
     Engine "cookie" "NAME"

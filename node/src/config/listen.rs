@@ -2,8 +2,6 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use super::error::Invalid;
-use super::pairs;
 use super::reader::Reader;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,15 +9,6 @@ pub(crate) struct ListenSection {
     pub(crate) client: SocketAddr,
     pub(crate) api: SocketAddr,
     pub(crate) peer: SocketAddr,
-    /// The operator's statement that a firewall protects these ports. It only removes warnings.
-    firewalled: Vec<Port>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Port {
-    Client,
-    Api,
-    Peer,
 }
 
 impl ListenSection {
@@ -28,27 +17,12 @@ impl ListenSection {
             client: reader.listen("client-addr"),
             api: reader.listen("api-addr"),
             peer: reader.listen("peer-addr"),
-            firewalled: reader
-                .optional("firewalled-ports", ports)
-                .unwrap_or_default(),
         }
-    }
-
-    /// The address of a port, if it is public and has no firewall.
-    pub(super) fn exposed(&self, port: Port) -> Option<SocketAddr> {
-        let address = match port {
-            Port::Client => self.client,
-            Port::Api => self.api,
-            Port::Peer => self.peer,
-        };
-        (is_public(address.ip()) && !self.firewalled.contains(&port)).then_some(address)
     }
 
     /// Rejects two ports with the same address. Port 0 means any free port, so it never conflicts.
     pub(super) fn reject_equal_ports(&self, reader: &mut Reader) {
-        let Self {
-            client, api, peer, ..
-        } = *self;
+        let Self { client, api, peer } = *self;
         for (flag, address, other, taken) in [
             ("api-addr", api, "client-addr", client),
             ("peer-addr", peer, "client-addr", client),
@@ -61,19 +35,6 @@ impl ListenSection {
             }
         }
     }
-}
-
-fn ports(text: &str) -> Result<Vec<Port>, Invalid> {
-    let port = |name| match name {
-        "client" => Ok(Port::Client),
-        "api" => Ok(Port::Api),
-        "peer" => Ok(Port::Peer),
-        _ => Err((
-            format!("has `{name}`, which is not a valid port name"),
-            "a list of client, api and peer".to_owned(),
-        )),
-    };
-    pairs::items(text).map(port).collect()
 }
 
 /// Whether an address is public or unspecified. Loopback, private and link-local addresses are not

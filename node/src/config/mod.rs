@@ -7,8 +7,9 @@
 //! - `variables`: detects misspelled `ROOMCAST_*` variables.
 //! - `reader`: parses texts into typed values and collects the errors.
 //! - `error`: the error types.
-//! - `warnings`: probable mistakes, most of which `strict` rejects.
-//! - `token_mistakes`, `key_files`: probable mistakes in the files with tokens and keys.
+//! - `mistakes`: the errors that span several settings.
+//! - `warnings`, `key_files`: remarks about settings and key files that can be intended.
+//! - `sites`: the origins and hosts that a port without credentials serves.
 //! - `access`: the digests by which nodes compare their access settings.
 //! - `pairs`, [`parse`]: parsers for lists, durations and sizes.
 //! - `node`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
@@ -43,6 +44,7 @@ mod key_files;
 #[doc(hidden)]
 pub mod keys;
 mod listen;
+mod mistakes;
 mod mode;
 mod node;
 mod node_id;
@@ -60,11 +62,11 @@ mod reader;
 mod role;
 mod room_rules;
 mod scopes;
+mod sites;
 mod sources;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod token_mistakes;
 mod tokens;
 mod variables;
 mod warnings;
@@ -99,6 +101,9 @@ pub(crate) use reader::host_port;
 pub use role::Role;
 pub use roomcast_types::namespace_pattern::{Fit, NamespacePattern};
 pub(crate) use scopes::{Scope, TokenNamespaces, covers};
+#[doc(hidden)]
+pub use sites::Sites;
+pub(crate) use sites::names_loopback;
 pub use sources::{Lookup, Sources};
 pub use tls::{CertificateFiles, ClusterSecret};
 pub use tokens::ApiTokens;

@@ -11,7 +11,7 @@ use super::backends::BackendsSection;
 use super::cluster::ClusterSection;
 use super::engine::EngineSection;
 use super::error::{ConfigErrors, Invalid};
-use super::http::{HttpSection, switch, wire_options};
+use super::http::{HttpSection, wire_options};
 use super::identity::NodeIdentity;
 use super::keys::Section;
 use super::listen::ListenSection;
@@ -34,8 +34,6 @@ use crate::auth::tokens::JwtSettings;
 pub(crate) struct NodeConfig {
     pub(crate) mode: Mode,
     pub(crate) role: Role,
-    /// Whether warnings are errors, and the HTTP API rejects an empty list of target rooms.
-    pub(crate) is_strict: bool,
     /// The availability zone, which is shown in the status.
     pub(crate) zone: Option<String>,
     /// In bytes. `None` means the limit of the container or machine.
@@ -61,7 +59,7 @@ pub(crate) struct NodeConfig {
     pub(crate) backends: BackendsSection,
     pub(crate) webhooks: WebhooksSection,
     pub(crate) observing: ObservingSection,
-    /// The warnings that only the sources show: unknown variables and ambiguous paths.
+    /// The warnings about unknown variables.
     pub(crate) source_warnings: Vec<Warning>,
     /// The data directory, if it was missing and the configuration file is in another directory.
     pub(crate) new_data_dir: Option<PathBuf>,
@@ -124,7 +122,6 @@ impl NodeConfig {
         let mut config = Self {
             mode,
             role,
-            is_strict: reader.value("strict", switch),
             zone: reader.optional("zone", zone),
             memory_limit: reader.optional("memory-limit", memory_limit),
             backup_max_age: reader.optional("backup-max-age", backup_max_age),
@@ -156,11 +153,7 @@ impl NodeConfig {
             let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
             reader.reject_conflict("policy-file", &others, invalid);
         }
-        if config.is_strict {
-            for warning in config.warnings(&permissions.unwrap_or_default()) {
-                warning.reject(reader);
-            }
-        }
+        config.reject_mistakes(reader);
         if config.http.page_dir.is_some() && mode != Mode::Development {
             let problem = "is only allowed in development mode".to_owned();
             let expected = "page-dir unset, or --mode development".to_owned();

@@ -44,7 +44,7 @@ impl Reader {
         Err(ConfigErrors(errors))
     }
 
-    /// The warnings about unknown variables, and about relative paths that could mean two files.
+    /// The warnings about unknown variables.
     pub(super) fn source_warnings(&self) -> Vec<Warning> {
         self.sources.source_warnings.clone()
     }

@@ -77,7 +77,7 @@ impl TokenNamespaces {
     pub(super) fn parse(patterns: &[&str]) -> Option<Self> {
         let is_valid = |text: &&str| {
             let stem = text.strip_suffix('*').unwrap_or(text);
-            NamespacePattern::parse(text).is_ok() && !stem.contains('*')
+            NamespacePattern::parse(text).is_ok() && !stem.contains(['*', '{', '}'])
         };
         let are_valid = !patterns.is_empty() && patterns.iter().all(is_valid);
         are_valid.then(|| Self(patterns.iter().map(|it| (*it).to_owned()).collect()))

@@ -39,7 +39,7 @@ pub struct Sources {
     given: BTreeMap<&'static str, RawValue>,
     /// Errors found while collecting.
     pub(crate) errors: Vec<ConfigError>,
-    /// The warnings about unknown variables, and about relative paths that could mean two files.
+    /// The warnings about unknown variables.
     pub(crate) source_warnings: Vec<Warning>,
     /// The file could not be read or parsed, so its keys are unknown.
     pub(crate) is_file_unread: bool,
@@ -89,10 +89,16 @@ impl Sources {
         };
         match paths::find(Path::new(&value.text), file) {
             Found::AsWritten => {}
-            Found::Shadowing(path) => {
-                let warning = Warning::of_shadowed_file(key.flag, &value.text, &path);
-                self.source_warnings.push(warning);
-            }
+            Found::Shadowing(path) => self.errors.push(ConfigError {
+                key: key.path(),
+                origin: Some(value.origin.clone()),
+                wrong: format!(
+                    "is ambiguous: it names `{}` in the working directory, and `{}`",
+                    value.text,
+                    path.display()
+                ),
+                right: "an absolute path, or only one of the two".to_owned(),
+            }),
             Found::BesideFile(path) => value.text = path.to_string_lossy().into_owned(),
             Found::Nowhere(path) => value.also_missing = Some(path),
         }

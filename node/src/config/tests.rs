@@ -157,7 +157,7 @@ fn every_key_can_come_from_each_source() {
         advertise_peer = "c.example:7"
         mode = "development"
         [cluster]
-        retention_bytes = 4096
+        retention_bytes = 4096000
         resume_window = "1h"
         [engine]
         parser = "msgpack"
@@ -172,7 +172,7 @@ fn every_key_can_come_from_each_source() {
         "1=a.example:5001,2=b.example:5001"
     );
     assert_eq!(from_file.advertise_peer, "c.example:7");
-    assert_eq!(from_file.cluster.retention_bytes, 4096);
+    assert_eq!(from_file.cluster.retention_bytes, 4_096_000);
     assert_eq!(from_file.engine.max_payload, 2_000_000);
     assert_eq!(from_file.engine.parser, Parser::Msgpack);
     let texts = [
@@ -195,7 +195,7 @@ fn every_key_can_come_from_each_source() {
         ("role", "ROOMCAST_ROLE", "all"),
         ("advertise-peer", "ROOMCAST_ADVERTISE_PEER", "c.example:7"),
         ("mode", "ROOMCAST_MODE", "development"),
-        ("retention-bytes", "ROOMCAST_RETENTION_BYTES", "4096"),
+        ("retention-bytes", "ROOMCAST_RETENTION_BYTES", "4096000"),
         ("resume-window", "ROOMCAST_RESUME_WINDOW", "60m"),
         ("parser", "ROOMCAST_PARSER", "msgpack"),
         ("ping-interval-ms", "ROOMCAST_PING_INTERVAL_MS", "300"),

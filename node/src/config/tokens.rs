@@ -6,12 +6,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ring::digest::{SHA256, digest};
-use roomcast_platform::files::{credential_lines, credential_warnings, text, wrapped_credential};
+use roomcast_platform::files::{credential_lines, text};
 
 use super::error::Invalid;
 use super::scopes::{Scope, Scopes, TokenNamespaces};
-use super::token_mistakes;
-use super::warnings::Warning;
 
 /// The shortest token, in bytes. Shorter tokens could be guessed.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -23,13 +21,12 @@ const NAME_BYTES_MAX: usize = 63;
 const TOKENS_MAX: usize = 65_536;
 /// The largest file. It has 256 bytes for each token's line.
 const FILE_BYTES_MAX: u64 = 256 * TOKENS_MAX as u64;
-const FORM: &str = "a file with one token per line, each of 16 to 1024 visible ASCII characters, \
-    for example from `openssl rand -hex 32`; a line may also be `NAME SCOPES TOKEN`, where SCOPES \
-    is all or a list of publish,read,sockets,backend,operate, optionally followed by namespaces \
-    such as /chat,/org-*";
+const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is all or a list of \
+    publish,read,sockets,backend,operate, optionally followed by namespaces such as /chat,/org-*; \
+    to create one: echo ops all $(openssl rand -hex 32)";
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
-#[derive(Clone, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct ApiTokens {
     /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
@@ -37,40 +34,19 @@ pub struct ApiTokens {
     by_digest: Arc<BTreeMap<[u8; 32], usize>>,
     /// The source file, which is reloaded when it changes.
     file: Option<Arc<str>>,
-    /// Describes the lines with quotes or other text that is probably not part of the token.
-    stray_text: Arc<[String]>,
-}
-
-/// Ignores `stray_text`, which depends on line numbers.
-impl PartialEq for ApiTokens {
-    fn eq(&self, other: &Self) -> bool {
-        self.known == other.known && self.file == other.file
-    }
 }
 
 /// One line of the file.
-#[derive(Clone, Eq)]
-pub(super) struct ApiToken {
-    pub(super) token: String,
-    /// The line has no name and no scopes, so the token has all scopes.
-    pub(super) is_plain: bool,
-    /// The line is plain, and may be the second half of a wrapped line with limited access.
-    pub(super) may_be_wrapped: bool,
-    pub(super) principal: Arc<Principal>,
-    pub(super) line: u32,
-}
-
-/// Moving a named token to another line does not change the token.
-impl PartialEq for ApiToken {
-    fn eq(&self, other: &Self) -> bool {
-        self.token == other.token && self.principal == other.principal
-    }
+#[derive(Clone, PartialEq, Eq)]
+struct ApiToken {
+    token: String,
+    principal: Arc<Principal>,
 }
 
 /// The owner of a token, and the token's scopes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Principal {
-    /// The name in logs, errors and metrics. An unnamed token is named after its line number.
+    /// The name in logs, errors and metrics.
     pub(crate) name: String,
     pub(crate) scopes: Scopes,
     /// `None` if the token is not limited to namespaces.
@@ -118,23 +94,33 @@ impl ApiTokens {
         Self::read_with(path, Self::parse_lines)
     }
 
+    /// Reads the token that a caller presents for `scope`. The caller's file has only that token,
+    /// or it is the node's own file.
+    pub(crate) fn read_for_caller(path: &str, scope: Scope) -> Result<String, Invalid> {
+        let parse = |text: &str| match credential_lines(text)?[..] {
+            [(token, number)] if !token.contains(char::is_whitespace) => {
+                check_token(token, number).map(|()| token.to_owned())
+            }
+            _ => Ok(Self::parse(text)?.token_for(scope).to_owned()),
+        };
+        read_file(path, parse)
+    }
+
     fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
-        let text = text::read_large(Path::new(path), FILE_BYTES_MAX);
-        let text = text.map_err(|what| invalid(format!("`{path}` {what}")))?;
-        let tokens = parse(&text).map_err(|what| invalid(format!("`{path}` {what}")))?;
+        let tokens = read_file(path, parse)?;
         let file = Some(path.into());
         Ok(Self { file, ..tokens })
     }
 
-    /// Parses the text of a token file. Each line is a token with all scopes, or `NAME SCOPES
-    /// TOKEN`. A line that starts with `#` is a comment.
+    /// Parses the text of a token file. Each line is `NAME SCOPES TOKEN`. A line that starts with
+    /// `#` is a comment.
     ///
     /// # Errors
     /// Returns the problem. The message never contains a token.
     pub fn parse(text: &str) -> Result<Self, String> {
         let tokens = Self::parse_lines(text)?;
         if tokens.known.is_empty() {
-            return Err("has only comments; a token cannot begin with #".to_owned());
+            return Err("has only comments".to_owned());
         }
         Ok(tokens)
     }
@@ -149,18 +135,9 @@ impl ApiTokens {
         }
         let mut known: Vec<ApiToken> = Vec::new();
         let mut by_digest = BTreeMap::new();
-        let with_comments: Vec<&str> = text.lines().collect();
-        for (line, number) in lines.iter().copied() {
-            let mut next =
-                read_line(line, number).map_err(|problem| match wrapped_credential(&lines) {
-                    Some(wrapped) => format!("{problem}; {wrapped}"),
-                    None => problem,
-                })?;
-            let previous = with_comments[..number as usize - 1].last();
-            next.may_be_wrapped = next.is_plain && previous.is_some_and(|line| limits_access(line));
-            // Duplicate plain lines are harmless. If either has a name, the token is ambiguous.
-            let same = by_digest.insert(sha256(&next.token), known.len());
-            if same.is_some_and(|index| !(known[index].is_plain && next.is_plain)) {
+        for (line, number) in lines {
+            let next = read_line(line, number)?;
+            if by_digest.insert(sha256(&next.token), known.len()).is_some() {
                 return Err(format!("has a duplicate token in line {number}"));
             }
             known.push(next);
@@ -169,7 +146,6 @@ impl ApiTokens {
             known: known.into(),
             by_digest: Arc::new(by_digest),
             file: None,
-            stray_text: credential_warnings(&lines).into(),
         })
     }
 
@@ -181,7 +157,7 @@ impl ApiTokens {
 
     /// The first token that has `scope`, preferably in all namespaces, for use in a request. Falls
     /// back to the first token.
-    pub(crate) fn token_for(&self, scope: Scope) -> &str {
+    fn token_for(&self, scope: Scope) -> &str {
         let good = self
             .known
             .iter()
@@ -200,91 +176,57 @@ impl ApiTokens {
         (self.known.len() - plain, plain)
     }
 
-    /// Whether any token is limited to namespaces.
-    pub(super) fn has_limited(&self) -> bool {
-        self.known.iter().any(|known| known.principal.is_limited())
-    }
-
-    /// Returns the probable mistakes. They name lines only by number.
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = Warning> {
-        let stray_text = self.stray_text.iter().cloned().map(|problem| {
-            Warning::advice(
-                "api-token-file",
-                problem,
-                "a whole token with no text around it",
-            )
-        });
-        let mistakes = self.known.iter().filter_map(token_mistakes::of_line);
-        mistakes.chain(stray_text)
-    }
-
-    /// Removes the lines that `strict` rejects.
-    pub(crate) fn without_strict_errors(self) -> Self {
-        let mut known = self.known.to_vec();
-        known.retain(|line| {
-            !token_mistakes::of_line(line).is_some_and(|warning| warning.is_strict_error())
-        });
-        let by_digest = known.iter().map(|line| sha256(&line.token)).zip(0..);
-        Self {
-            by_digest: Arc::new(by_digest.collect()),
-            known: known.into(),
-            ..self
-        }
-    }
-
     /// The path of the source file, if there is one.
     pub(crate) fn file(&self) -> Option<&str> {
         self.file.as_deref()
     }
 }
 
-/// Whether a line has limited scopes or namespaces. It may be commented out, because an operator
-/// who revokes a wrapped token can overlook its second half.
-fn limits_access(line: &str) -> bool {
-    let words: Vec<&str> = line.split_whitespace().collect();
-    let is_token = |word: &&str| word.len() >= TOKEN_BYTES_MIN;
-    words.iter().enumerate().skip(1).any(|(at, word)| {
-        // In a sentence, `read` is an ordinary word.
-        let is_rule = word.contains(',') || words.get(at + 1).is_none_or(is_token);
-        is_rule
-            && read_scopes(word, 0)
-                .is_ok_and(|(scopes, namespaces)| scopes != Scopes::ALL || namespaces.is_some())
-    })
+fn read_file<T>(path: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, Invalid> {
+    let text = text::read_large(Path::new(path), FILE_BYTES_MAX);
+    text.and_then(|text| parse(&text))
+        .map_err(|problem| (format!("`{path}` {problem}"), FORM.to_owned()))
 }
 
 fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
-    let fields: Vec<&str> = line.split_whitespace().collect();
-    let invalid_token = |why: &str| Err(format!("has an invalid token in line {number}: {why}"));
-    let (name, (scopes, namespaces), token) = match fields[..] {
-        [_, comment, ..] | [_, _, _, comment, ..] if comment.starts_with('#') => {
-            return invalid_token("a comment needs a line of its own");
-        }
-        [token] => (format!("line {number}"), (Scopes::ALL, None), token),
-        [name, scopes, token] => {
-            if !is_name(name) {
-                return Err(format!("has an invalid name in line {number}"));
-            }
-            (name.to_owned(), read_scopes(scopes, number)?, token)
-        }
-        _ => return invalid_token(&format!("the line has {} words", fields.len())),
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let [name, scopes, token] = words[..] else {
+        return Err(match words.iter().any(|word| word.starts_with('#')) {
+            true => format!("has a comment in line {number}, which needs a line of its own"),
+            false => format!("needs 3 words in line {number}, but has {}", words.len()),
+        });
     };
-    if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-        return invalid_token("a character is not visible ASCII");
+    if !is_name(name) {
+        return Err(format!("has an invalid name in line {number}"));
     }
-    if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
-        return invalid_token(&format!("it has {} characters", token.len()));
-    }
+    let (scopes, namespaces) = read_scopes(scopes, number)?;
+    check_token(token, number)?;
     Ok(ApiToken {
         token: token.to_owned(),
-        is_plain: fields.len() == 1,
-        may_be_wrapped: false,
         principal: Arc::new(Principal {
-            name,
+            name: name.to_owned(),
             scopes,
             namespaces,
         }),
-        line: number,
     })
+}
+
+/// Accepts the characters of a bearer token (RFC 6750), which exclude quotes, templates and lists.
+/// The other two rules keep a namespace, a name or a placeholder from becoming a token.
+fn check_token(token: &str, number: u32) -> Result<(), String> {
+    let fits = |b: u8| b.is_ascii_alphanumeric() || b"-._~+/".contains(&b);
+    let why = if !token.trim_end_matches('=').bytes().all(fits) {
+        "it may have only letters, digits, -._~+/ and a trailing =".to_owned()
+    } else if !(TOKEN_BYTES_MIN..=TOKEN_BYTES_MAX).contains(&token.len()) {
+        format!("it needs {TOKEN_BYTES_MIN} to {TOKEN_BYTES_MAX} characters")
+    } else if token.starts_with('/') {
+        "only a namespace begins with /".to_owned()
+    } else if !token.bytes().any(|b| b.is_ascii_digit()) {
+        "it needs a digit".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(format!("has an invalid token in line {number}: {why}"))
 }
 
 fn is_name(text: &str) -> bool {
@@ -310,10 +252,6 @@ fn sha256(token: &str) -> [u8; 32] {
     bytes
 }
 
-fn invalid(what: String) -> Invalid {
-    (what, FORM.to_owned())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -321,7 +259,7 @@ mod tests {
     #[test]
     fn exactly_the_tokens_in_the_file_are_accepted() {
         let (old, new) = ("0123456789abcdef", "fedcba9876543210f");
-        let tokens = ApiTokens::parse(&format!("\n{old}\r\n  {new}\n\n{old}")).unwrap();
+        let tokens = ApiTokens::parse(&format!("\na all {old}\r\n  b all {new}\n")).unwrap();
         for token in [old, new] {
             let principal = tokens.principal(token).unwrap();
             assert!(
@@ -330,7 +268,7 @@ mod tests {
                     .all(|scope| principal.scopes.has(scope))
             );
         }
-        assert_eq!(tokens.principal(new).unwrap().name, "line 3");
+        assert_eq!(tokens.principal(new).unwrap().name, "b");
         for other in [
             "",
             "0123456789abcdeF",
@@ -339,7 +277,7 @@ mod tests {
         ] {
             assert_eq!(tokens.principal(other), None, "{other}");
         }
-        assert_eq!(format!("{tokens:?}"), "ApiTokens(3)");
+        assert_eq!(format!("{tokens:?}"), "ApiTokens(2)");
         assert_eq!(tokens.token_for(Scope::Read), old);
     }
 
@@ -384,25 +322,18 @@ mod tests {
         for (text, fields) in [
             ("", "has no token"),
             (" \n\n", "has no token"),
+            ("0123456789abcdef", "needs 3 words in line 1, but has 1"),
             (
-                "0123456789abcdef\nshort\n",
-                "has an invalid token in line 2: it has 5 characters",
+                "#\na read short",
+                "has an invalid token in line 2: it needs 16 to 1024 characters",
             ),
             (
-                "0123456789abcdef 0123456789abcdef",
-                "has an invalid token in line 1: the line has 2 words",
+                "a read 0123456789abcdef # old",
+                "has a comment in line 1, which needs a line of its own",
             ),
             (
-                "0123456789abcdeü",
-                "has an invalid token in line 1: a character is not visible ASCII",
-            ),
-            (
-                "a read short",
-                "has an invalid token in line 1: it has 5 characters",
-            ),
-            (
-                "0123456789abcdef # old",
-                "has an invalid token in line 1: a comment needs a line of its own",
+                "a read,/org-{org} 0123456789abcdef",
+                "has an invalid namespace in line 1",
             ),
             ("a write 0123456789abcdef", "has invalid scopes in line 1"),
             ("a 0123456789abcdef read", "has invalid scopes in line 1"),
@@ -415,10 +346,10 @@ mod tests {
             ("ä read 0123456789abcdef", "has an invalid name in line 1"),
             (
                 "a read, publish 0123456789abcdef",
-                "has an invalid token in line 1: the line has 4 words",
+                "needs 3 words in line 1, but has 4",
             ),
             (
-                "0123456789abcdef\na read 0123456789abcdef",
+                "b all 0123456789abcdef\na read 0123456789abcdef",
                 "has a duplicate token in line 2",
             ),
         ] {
@@ -438,9 +369,42 @@ mod tests {
     }
 
     #[test]
+    fn text_that_strangers_can_guess_is_not_a_token() {
+        for text in [
+            "${BILLING_API_TOKEN_2}",
+            "{{.Values.acmeApiToken2}}",
+            "%ROOMCAST_ACME_TOKEN_2%",
+            "'0123456789abcdef'",
+            "TOKEN=0123456789abcdef",
+            "publish,read,/org-1",
+            "/org-acme-holdings-2",
+            "https://wiki.example/2",
+            "REPLACE_WITH_YOUR_TOKEN",
+        ] {
+            let error = ApiTokens::parse(&format!("a read {text}")).unwrap_err();
+            assert!(
+                error.starts_with("has an invalid token in line 1"),
+                "{text}"
+            );
+        }
+        ApiTokens::parse("a read k3Vq9ZxT0bLw7R/Yc2Hd+8==").unwrap();
+    }
+
+    #[test]
+    fn a_caller_may_hold_only_its_own_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["0123456789abcdef\n", "a read 0123456789abcdef\n"] {
+            std::fs::write(&file, text).unwrap();
+            let token = ApiTokens::read_for_caller(file.path().to_str().unwrap(), Scope::Read);
+            assert_eq!(token.unwrap(), "0123456789abcdef");
+        }
+    }
+
+    #[test]
     fn fuzz_api_token_files() {
         const TOKEN: &str = "a123456789abcdef";
-        let valid = format!("# tokens\nb123456789abcdef\nbilling publish,read,/a* {TOKEN}\n");
+        let valid =
+            format!("# tokens\nops all b123456789abcdef\nbilling publish,read,/a* {TOKEN}\n");
         roomcast_types::fuzz::run(3000, |mutator| {
             let tokens = ApiTokens::parse(&mutator.text(&valid));
             match &tokens {

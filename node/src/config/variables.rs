@@ -1,7 +1,8 @@
 //! Detects unknown `ROOMCAST_*` variables, because a misspelled setting would be silently ignored.
 
+use super::error::ConfigError;
 use super::keys::{FILE_KEY, KEYS, Key};
-use super::sources::edit_distance;
+use super::sources::{Sources, edit_distance};
 use super::warnings::Warning;
 
 const PREFIX: &str = "ROOMCAST_";
@@ -25,6 +26,10 @@ const LINKS: [&str; 7] = [
     "_UDP",
 ];
 
+/// A name is a misspelling if at most one in this many characters differs. Short names such as
+/// `HOST` and `PORT` are close by chance.
+const CHARACTERS_PER_TYPO: usize = 5;
+
 /// A `ROOMCAST_*` variable that nothing reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct UnknownVariable {
@@ -33,11 +38,40 @@ pub(super) struct UnknownVariable {
     pub(super) near: Option<String>,
 }
 
+impl UnknownVariable {
+    /// The error for a misspelled setting. Any other variable may belong to another program.
+    fn error(&self) -> Option<ConfigError> {
+        let edits_max = (self.name.len() - PREFIX.len()) / CHARACTERS_PER_TYPO;
+        let near = self.near.as_ref();
+        let near = near.filter(|near| edit_distance(near, &self.name) <= edits_max)?;
+        Some(ConfigError {
+            key: self.name.clone(),
+            origin: None,
+            wrong: "is an unknown variable".to_owned(),
+            right: near.clone(),
+        })
+    }
+}
+
+impl Sources {
+    /// Records an error or a warning for each unknown `ROOMCAST_*` variable of this process.
+    pub(crate) fn check_variables(&mut self) {
+        for variable in of_process() {
+            match variable.error() {
+                Some(error) => self.errors.push(error),
+                None => self.source_warnings.push(Warning::of_variable(variable)),
+            }
+        }
+    }
+}
+
 /// Returns a warning for each unknown `ROOMCAST_*` variable of this process.
 pub(crate) fn variable_warnings() -> Vec<Warning> {
-    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let unknown = unknown_variables(names).into_iter();
-    unknown.map(Warning::of_variable).collect()
+    of_process().into_iter().map(Warning::of_variable).collect()
+}
+
+fn of_process() -> Vec<UnknownVariable> {
+    unknown_variables(std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()))
 }
 
 /// Returns the unknown `ROOMCAST_*` variables among `names`, sorted by name.
@@ -77,6 +111,15 @@ fn near(name: &str, known: &[String]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_misspelled_setting_is_an_error() {
+        let names = ["API_TOKEN", "HOST", "NODE", "NODEID", "RETENSION"];
+        let unknown = unknown_variables(names.iter().map(|name| format!("{PREFIX}{name}")));
+        let errors = unknown.iter().filter_map(UnknownVariable::error);
+        let meant: Vec<_> = errors.map(|error| error.right).collect();
+        assert_eq!(meant, ["ROOMCAST_NODE_ID", "ROOMCAST_RETENTION"]);
+    }
 
     #[test]
     fn unknown_variables_are_reported_with_a_suggestion() {

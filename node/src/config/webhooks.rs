@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
-use roomcast_platform::files::{credential_lines, text, wrapped_credential};
+use roomcast_platform::files::{credential_lines, text};
 use roomcast_platform::https::{is_http, redacted};
 use roomcast_proto::engineio::base64;
 use roomcast_types::namespace_pattern::NamespacePattern;
@@ -147,14 +147,11 @@ pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Invalid> {
     let text = text.map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
     let lines =
         credential_lines(&text).map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
-    if let Some(wrapped) = wrapped_credential(&lines) {
-        return Err((format!("`{path}`: {wrapped}"), expected()));
-    }
-    let secrets = lines.into_iter().zip(1..).map(|((line, _), number)| {
+    let secrets = lines.into_iter().map(|(line, number)| {
         // Do not print the line, because it may be a real secret in the wrong format.
         secret(line).ok_or_else(|| {
             (
-                format!("`{path}`: secret {number} is not valid"),
+                format!("`{path}` has an invalid secret in line {number}"),
                 expected(),
             )
         })

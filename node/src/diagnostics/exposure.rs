@@ -1,8 +1,8 @@
-//! Logs at startup who can access each port. `config::warnings` finds the unprotected ones.
+//! Logs at startup who can access each port.
 
 use std::net::SocketAddr;
 
-use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, NodeConfig, Permissions, Policy};
+use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, NodeConfig, Permissions};
 
 /// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,20 +78,7 @@ fn clients(config: &NodeConfig, permissions: &Permissions) -> String {
     );
     let hooks = config.webhooks.hooks.iter();
     let hooks = hooks.map(|hook| hook.namespaces.as_str());
-    let served_by = |policy: Policy| {
-        let policies = config.backends.policies.iter();
-        let policies = policies.filter(move |(_, given)| *given == policy);
-        policies.map(|(namespaces, _)| namespaces.as_str())
-    };
     list(&mut parts, "clients that a webhook admits", hooks);
-    // With a policy file, the built-in handler serves only the namespaces that the file lists.
-    if config.policy_file.is_none() {
-        let who = match config.jwt.is_given() && config.mode == Mode::Production {
-            true => "any client with a token",
-            false => "any client",
-        };
-        list(&mut parts, who, served_by(Policy::Builtin));
-    }
     if config.mode == Mode::Production {
         parts.push(match config.api.tokens {
             Some(_) => "in all other namespaces: clients that a backend or this application admits"
@@ -101,7 +88,8 @@ fn clients(config: &NodeConfig, permissions: &Permissions) -> String {
     }
     parts.push(
         match (&config.http.cors_origins, config.mode) {
-            (Some(CorsOrigins::Any), _) | (None, Mode::Development) => "pages of any origin",
+            (Some(CorsOrigins::Any), _) => "pages of any origin",
+            (None, Mode::Development) => "pages on loopback",
             (Some(CorsOrigins::Off), _) | (None, Mode::Production) => "no CORS headers",
             (Some(CorsOrigins::Listed(_)), _) => "pages of the origins in cors-origins",
         }
@@ -121,9 +109,9 @@ fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item =
 fn api_callers(config: &NodeConfig) -> String {
     match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => with_tokens(tokens, config.api.open),
-        (None, Mode::Development) => "anyone, for all requests".to_owned(),
+        (None, Mode::Development) => "any program, for all requests".to_owned(),
         (None, Mode::Production) => {
-            "without api-token-file: no application requests; admin commands need no token"
+            "without api-token-file: no application requests; status and commands on loopback"
                 .to_owned()
         }
     }
@@ -131,11 +119,7 @@ fn api_callers(config: &NodeConfig) -> String {
 
 fn with_tokens(tokens: &ApiTokens, open: ApiOpen) -> String {
     let (scoped, plain) = tokens.counts();
-    let open = [
-        (open.status, "status"),
-        (open.metrics, "metrics"),
-        (open.openapi, "openapi"),
-    ];
+    let open = [(open.metrics, "metrics"), (open.openapi, "openapi")];
     let open: Vec<&str> = open
         .into_iter()
         .filter(|(is, _)| *is)

@@ -142,6 +142,12 @@ impl Authorizer {
         }
     }
 
+    /// Creates the authorizer of a production node without a policy file, which allows nothing.
+    pub(super) fn without_rules() -> Self {
+        let empty = Watched::open("policy-file", Vec::new(), || Ok(Permissions::default()));
+        Self::new(empty.expect("no file is read"), false)
+    }
+
     /// Reloads the file until `stop` is cancelled. Rights that a change removes are withdrawn from
     /// connected clients immediately. Calls `changed` with each new policy.
     pub(crate) async fn watch(
@@ -202,7 +208,11 @@ impl Authorizer {
     pub(super) fn recheck(&self, socket: &Socket) {
         match socket.check_admission(socket.claims().as_deref()) {
             // In development mode, a namespace that left the file is open to a new connection.
-            Ok(()) if !self.lists(socket.namespace()) && self.grants(socket).is_some() => {
+            Ok(())
+                if self.allows_unlisted
+                    && !self.lists(socket.namespace())
+                    && self.grants(socket).is_some() =>
+            {
                 socket.close_for_retry()
             }
             Ok(()) => self.sync_rooms(socket),
@@ -236,13 +246,12 @@ impl Authorizer {
         is_covered.then(|| grants().unwrap_or_else(Grants::void))
     }
 
-    /// Returns what a socket may do. `None` allows everything, because the application's own code
-    /// admitted the socket.
+    /// Returns what a socket may do. `None` allows everything, in a namespace that is open in
+    /// development mode. A backend that admits a socket gives it no rights here.
     pub(super) fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
         let permissions = self.file.get();
         let cached: Option<CachedGrants> = socket.extensions().get();
-        let is_covered = cached.is_some() || !self.allows_unlisted && Self::is_tracked(socket);
-        if !is_covered && !permissions.lists(socket.namespace()) {
+        if self.allows_unlisted && cached.is_none() && !permissions.lists(socket.namespace()) {
             return None;
         }
         let claims = socket.shared_claims();
@@ -257,7 +266,7 @@ impl Authorizer {
             return Some(cached.grants);
         }
         let grants = permissions.grants(socket.namespace(), claims.as_deref());
-        // A socket that the file no longer covers has no rights.
+        // A socket that the file does not cover has no rights.
         let mut grants = grants.ok().flatten().unwrap_or_else(Grants::void);
         grants.share(&mut self.recent_grants.lock());
         let grants = Arc::new(grants);

@@ -68,26 +68,27 @@ const PENDING_MAX: std::time::Duration = limits::OPERATION_DEADLINE.saturating_m
 /// The built-in publish/subscribe handler.
 ///
 /// It serves the events `join`, `leave`, `publish`, `ack`, `members`, `presence` and `history`. In
-/// development mode it serves every namespace. Clones share their state.
+/// development mode it serves every namespace. An application that embeds a node gets it through
+/// the policy file, and cannot create one that ignores that file. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub struct Pubsub {
+pub(crate) struct Pubsub {
     presence: Presence,
     /// Whether `auth.identity` and `auth.data`, which a client declares about itself, are ignored.
     ignores_declared_identity: bool,
-    /// Enforces the policy file. `None` allows everything.
+    /// Enforces the policy file. `None` allows everything, in development mode.
     authorizer: Option<Authorizer>,
     floods: Floods,
 }
 
 impl Pubsub {
-    /// Creates a handler for production, which ignores the unverified `auth.identity` and
-    /// `auth.data` of clients. The claims of a verified token still apply.
-    #[must_use]
-    pub fn without_claims() -> Self {
-        Self {
+    /// Creates a handler for production, which allows only what a policy grants. It ignores the
+    /// unverified `auth.identity` and `auth.data` of clients.
+    pub(crate) fn for_production(authorizer: Option<Authorizer>) -> Self {
+        let handler = Self {
             ignores_declared_identity: true,
             ..Self::default()
-        }
+        };
+        handler.with_authorizer(Some(authorizer.unwrap_or_else(Authorizer::without_rules)))
     }
 
     /// Restricts clients to what a policy file allows.
@@ -111,18 +112,15 @@ impl Pubsub {
 
     /// Applies rate and room limits.
     #[must_use]
-    pub fn limited(self, floods: Floods) -> Self {
+    pub(crate) fn limited(self, floods: Floods) -> Self {
         Self { floods, ..self }
     }
 
-    /// Decides about a client to which no policy applies. It sees senders only in development,
-    /// so that a production room is anonymous unless a policy says otherwise.
-    fn without_policy(&self) -> Decision {
+    /// Decides about a client to which no policy applies, in development mode. It sees all senders.
+    fn without_policy() -> Decision {
         let mut decision = Decision::default();
-        if !self.ignores_declared_identity {
-            decision.senders.prefixes.push(String::new());
-            decision.senders.private = true;
-        }
+        decision.senders.prefixes.push(String::new());
+        decision.senders.private = true;
         decision
     }
 
@@ -178,7 +176,7 @@ impl Handler for Pubsub {
         };
         Ok(Decision {
             admission,
-            ..permitted.unwrap_or_else(|| self.without_policy())
+            ..permitted.unwrap_or_else(Self::without_policy)
         })
     }
 

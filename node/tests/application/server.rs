@@ -5,13 +5,35 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::SERVER;
 use parking_lot::Mutex;
-use roomcast::pubsub::Pubsub;
+use roomcast::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Unadmitted};
 use roomcast::{Forbidden, Namespace, Namespaces, Reply, ServeConfig, Server, Socket};
 use roomcast_client::Notice;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::node::Node;
+
+/// Responds to every event with the same word.
+struct Parrot;
+
+#[async_trait::async_trait]
+impl Handler for Parrot {
+    async fn decide_with(
+        &self,
+        _: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        Ok(Decision::default())
+    }
+
+    async fn on_connect(&self, _: &Socket) {}
+
+    async fn on_event(&self, _: &Socket, _: Event, ack: Option<Ack>) {
+        ack.expect("the client asks").send(["handler"]);
+    }
+
+    async fn on_disconnect(&self, _: &Socket, _: &str) {}
+}
 
 fn nothing() -> Namespace {
     Namespace::new()
@@ -60,7 +82,7 @@ async fn namespaces_are_served_by_name_then_by_pattern_then_all_others() {
     let mut config = ServeConfig::single_node(dir.path());
     config.disk_reserve_bytes = 0;
     let building = Server::builder(config)
-        .namespaces(Namespaces::closed().open("/pubsub", Pubsub::default()))
+        .namespaces(Namespaces::closed().open("/own", Parrot))
         .namespace_matching(|name| name.starts_with("/room-"), saying("pattern"))
         .namespace("/room-7", saying("name"))
         .every_other_namespace(saying("other"));
@@ -71,7 +93,7 @@ async fn namespaces_are_served_by_name_then_by_pattern_then_all_others() {
         ("/room-7", "name"),
         ("/room-8", "pattern"),
         ("/", "other"),
-        ("/pubsub", "unknown_event"),
+        ("/own", "handler"),
     ] {
         let client = roomcast_client::Client::new([&url], Default::default()).expect("a URL");
         let (socket, mut inbox) = client
@@ -141,7 +163,8 @@ async fn the_application_decides_before_a_client_has_a_session() {
     let get = async |query: &str| {
         let mut stream = TcpStream::connect(node.server.client_addr()).await?;
         let path = format!("/socket.io/?EIO=4&transport=polling{query}");
-        let request = format!("GET {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
+        let request =
+            format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;
@@ -180,4 +203,36 @@ async fn a_shutdown_runs_disconnect_handlers_and_rejects_later_emits() {
     assert_eq!(*seen.lock(), ["ann server shutting down"]);
     let refused = io.emit("late", ()).await;
     assert!(refused.is_err(), "{refused:?}");
+}
+
+#[tokio::test]
+async fn development_mode_rejects_the_requests_of_foreign_pages() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut config = ServeConfig::single_node(dir.path());
+    config.disk_reserve_bytes = 0;
+    let server = Server::builder(config).start().await.expect("it starts");
+    server.ready().await;
+    let (client, api) = (server.client_addr(), server.api_addr());
+    let polling = "/socket.io/?EIO=4&transport=polling";
+    for (headers, status) in [
+        ("host: localhost\r\norigin: http://localhost:5173", 200),
+        ("host: localhost\r\norigin: https://a.example", 403),
+        ("host: a.example", 403),
+    ] {
+        for (address, path, status) in [
+            (client, polling, status),
+            (api, "/v1/rooms", status),
+            (client, "/readyz", 200),
+            (api, "/metrics", 200),
+        ] {
+            let mut stream = TcpStream::connect(address).await.expect("a connection");
+            let request = format!("GET {path} HTTP/1.1\r\n{headers}\r\nconnection: close\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.expect("written");
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.expect("read");
+            let start = format!("HTTP/1.1 {status} ");
+            assert!(response.starts_with(&start), "{request}{response}");
+        }
+    }
+    server.shutdown().await;
 }

@@ -20,6 +20,7 @@ pub(crate) const SOON: Duration = Duration::from_millis(300);
 pub(crate) struct Node {
     pub(crate) server: Server,
     _dir: TempDir,
+    _policy: Option<tempfile::NamedTempFile>,
 }
 
 impl Node {
@@ -28,7 +29,7 @@ impl Node {
     }
 
     /// Starts a node with fallback policies. Without a policy, every namespace is open in
-    /// development and none in production.
+    /// development and none in production. A production node lets guests use `/lab-*`.
     pub(crate) async fn with_policies(
         mode: Mode,
         policies: &[(&str, Policy)],
@@ -39,12 +40,19 @@ impl Node {
             .iter()
             .map(|(name, policy)| (pattern(name), *policy));
         let policies = policies.collect();
-        Self::configured(|config| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, "['/lab-*'.guests]\nr = 'join members'").expect("written");
+        let node = Self::configured(|config| {
             config.mode = mode;
+            config.policy_file = (mode == Mode::Production).then(|| file.path().to_owned());
             config.backends.policies = policies;
             config.backends.wait = wait;
         })
-        .await
+        .await;
+        Self {
+            _policy: Some(file),
+            ..node
+        }
     }
 
     pub(crate) async fn configured(configure: impl FnOnce(&mut ServeConfig)) -> Self {
@@ -68,7 +76,11 @@ impl Node {
         }
         let server = building.start().await.expect("it starts");
         timeout(LIMIT, server.ready()).await.expect("it is ready");
-        Self { server, _dir: dir }
+        Self {
+            server,
+            _dir: dir,
+            _policy: None,
+        }
     }
 
     /// Connects a backend that serves these namespaces and admits their clients.

@@ -8,6 +8,12 @@ use roomcast_proto::api::{Hello, Registration};
 use crate::mock::MockBackend;
 use crate::node::Node;
 
+const TOKEN: &str = "0123456789abcdef";
+
+fn tokens() -> ApiTokens {
+    ApiTokens::parse(&format!("test all {TOKEN}")).expect("a token")
+}
+
 const POLICIES: [(&str, Policy); 4] = [
     ("/other", Policy::Wait),
     ("/wait", Policy::Wait),
@@ -91,21 +97,43 @@ async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_c
 /// This is the situation after all nodes of a cluster have restarted.
 #[tokio::test]
 async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen() {
-    let token = "a-token-of-thirty-two-characters";
     let node = Node::configured(|config| {
         config.mode = Mode::Production;
         config.backends.policies = Vec::new();
         config.backends.wait = Duration::from_secs(20);
-        config.api_tokens = Some(ApiTokens::parse(token).expect("a token"));
+        config.api_tokens = Some(tokens());
     })
     .await;
     let mut client = node.client().await;
     client.send("40/chat,").await;
     client.is_silent().await;
     let (api, hello) = (node.server.api_addr(), MockBackend::hello(&["/chat"]));
-    let program = MockBackend::try_dial_with(api, hello, Some(token)).await;
+    let program = MockBackend::try_dial_with(api, hello, Some(TOKEN)).await;
     program.expect("it is welcome").welcome("ann").await;
     client.connected("/chat").await;
+    node.end().await;
+}
+
+#[tokio::test]
+async fn in_production_a_client_that_a_backend_admits_has_no_rights_without_a_policy() {
+    let node = Node::configured(|config| {
+        config.mode = Mode::Production;
+        config.api_tokens = Some(tokens());
+    })
+    .await;
+    let mut hello = MockBackend::hello(&["/a"]);
+    hello.namespaces[0].events = vec!["own".to_owned()];
+    hello.namespaces[0].builtin = true;
+    let program = MockBackend::try_dial_with(node.server.api_addr(), hello, Some(TOKEN)).await;
+    let mut program = program.expect("it is welcome");
+    let (mut client, _) = node.joined(&mut program).await;
+    for event in ["join", "history", "members", "presence"] {
+        client.send(&format!(r#"42/a,1["{event}","r"]"#)).await;
+        let answer = client.next_but_pings().await;
+        assert!(answer.contains("forbidden"), "{event}: {answer}");
+    }
+    client.send(r#"42/a,1["publish","r","e"]"#).await;
+    assert!(client.next_but_pings().await.contains("forbidden"));
     node.end().await;
 }
 

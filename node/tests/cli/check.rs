@@ -36,12 +36,13 @@ impl Production {
         let flags = [
             "token",
             "--sub=ada",
+            "--aud=app",
             "--secret-file",
             secret.to_str().unwrap(),
         ];
         std::fs::write(dir.path().join("token"), roomcast(&flags, &[]).stdout).unwrap();
         let line = "roomcast serve --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
-            --jwt-secret-file secret --policy-file policy";
+            --jwt-secret-file secret --jwt-audience app --policy-file policy";
         let node = Node::start(dir.path(), line);
         Self { node, dir }
     }

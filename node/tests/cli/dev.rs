@@ -14,6 +14,8 @@ use nix::unistd::Pid;
 use parking_lot::Mutex;
 use roomcast_testkit::wait::until_blocking;
 
+use super::command_line::{roomcast, stderr};
+
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A running `roomcast dev`, killed when dropped.
@@ -155,6 +157,20 @@ fn nodes_stop_gracefully_on_sigterm() {
     dev.line("SIGTERM: draining and stopping the nodes");
     assert!(dev.process.wait().unwrap().success());
     assert!(pids.iter().all(|pid| !runs(*pid)), "it waited for them");
+}
+
+#[test]
+fn production_mode_prints_the_token_that_its_api_needs() {
+    let dir = tempfile::tempdir().unwrap();
+    let dev = Dev::start(dir.path(), &["--nodes", "1", "--mode", "production"]);
+    let (line, file) = (dev.line("  token  "), dir.path().join("printed"));
+    std::fs::write(&file, line.split_whitespace().nth(1).unwrap()).unwrap();
+    dev.line("ready: open");
+    let api = format!("--api=127.0.0.1:{}", dev.port + 1_001);
+    assert!(stderr(&roomcast(&["status", &api], &[])).contains("--token-file"));
+    let token = format!("--token-file={}", file.display());
+    let output = roomcast(&["status", &api, &token], &[]);
+    assert!(output.status.success(), "{}", stderr(&output));
 }
 
 #[test]

@@ -98,7 +98,7 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
     std::fs::create_dir(&conf).unwrap();
     let text = "node_id = 1\ndata_dir = \"data\"\napi_token_file = \"tokens\"\n";
     std::fs::write(conf.join("node.toml"), text).unwrap();
-    std::fs::write(conf.join("tokens"), "0123456789abcdef0123456789abcdef\n").unwrap();
+    std::fs::write(conf.join("tokens"), "ops all 0123456789abcdef\n").unwrap();
     let line = "roomcast serve --config conf/node.toml --initial-cluster 1=127.0.0.1:5000";
     let node = Node::start(dir.path(), line);
 
@@ -109,7 +109,10 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
             .contains("creating an empty data directory in the working directory")
     );
     let api = format!("127.0.0.1:{}", node.port + 1);
-    let status = roomcast(&["status", "--api", &api], &[]);
+    let anonymous = stderr(&roomcast(&["status", "--api", &api], &[]));
+    assert!(anonymous.contains("--token-file"), "{anonymous}");
+    let tokens = format!("--token-file={}", conf.join("tokens").display());
+    let status = roomcast(&["status", "--api", &api, &tokens], &[]);
     let status = String::from_utf8_lossy(&status.stdout);
     let notice = "NOTICE   configuration warning on node 1: data_dir is relative";
     assert!(status.contains(notice), "{status}");

@@ -18,7 +18,7 @@ pub mod text;
 mod watched;
 mod writes;
 
-pub use credentials::{credential_lines, credential_warnings, wrapped_credential};
+pub use credentials::credential_lines;
 pub use read::read_limited;
 pub use small::{SmallFiles, is_damage, read_json};
 pub use watched::Watched;

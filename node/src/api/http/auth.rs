@@ -25,14 +25,11 @@ use super::token_limits::TokenLimits;
 use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::api::until::{Ending, until, upload_until};
-use crate::config::{ApiOpen, ApiTokens, Principal, Scope};
+use crate::config::{ApiOpen, ApiTokens, Principal, Scope, Sites, names_loopback};
 use crate::socketio::Refusal;
 
 const BEARER: &str = "Bearer ";
 const OPENAPI_PATH: &str = "/v1/openapi.json";
-/// The commands that any caller may send to a production node without tokens. All others, such as
-/// membership changes, are accepted from loopback only.
-const REMOTE_COMMANDS: [&str; 3] = ["/v1/drain", "/v1/transfer-leader", "/v1/snapshot"];
 /// Headers that proxies add, in addition to `x-forwarded-*`.
 const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
@@ -41,10 +38,10 @@ static SOCKETS: LogThrottle = LogThrottle::new();
 /// The access mode of the API port.
 #[derive(Debug, Clone, Default)]
 pub enum Access {
-    /// Any caller may do anything. Used in development.
+    /// Any request for a loopback host and origin may do anything. Used in development.
     Open,
-    /// Admin commands are allowed and application operations are rejected. Membership commands are
-    /// accepted from loopback only.
+    /// A direct caller on loopback may read the status and send admin commands. Application
+    /// operations are rejected.
     #[default]
     Closed,
     /// A caller needs one of these tokens, with the scope that the route requires.
@@ -63,7 +60,8 @@ pub(crate) struct ApiAuth {
 /// Like [`Access`], but the tokens can be reloaded.
 #[derive(Debug, Clone)]
 enum AccessMode {
-    Open,
+    /// Open to these sites, or to all.
+    Open(Option<Arc<Sites>>),
     Closed,
     Tokens(watch::Receiver<ApiTokens>),
 }
@@ -75,11 +73,16 @@ impl ApiAuth {
     /// Uses a fixed access mode, whose tokens never change.
     pub(crate) fn new(access: Access) -> Self {
         let mode = match access {
-            Access::Open => AccessMode::Open,
+            Access::Open => AccessMode::Open(Some(Arc::default())),
             Access::Closed => AccessMode::Closed,
             Access::Tokens(tokens) => AccessMode::Tokens(watch::channel(tokens).1),
         };
         Self::of(mode, ApiOpen::ALL)
+    }
+
+    /// Allows everything to the callers that name one of `sites`.
+    pub(crate) fn for_development(sites: Option<Sites>) -> Self {
+        Self::of(AccessMode::Open(sites.map(Arc::new)), ApiOpen::ALL)
     }
 
     /// Checks callers against the current `tokens`. The routes in `open` need no token.
@@ -105,7 +108,7 @@ impl ApiAuth {
     /// Whether `token` currently grants `scope` in all namespaces.
     pub(crate) fn grants(&self, token: &str, scope: Scope) -> bool {
         match &self.mode {
-            AccessMode::Open => true,
+            AccessMode::Open(_) => true,
             AccessMode::Closed => false,
             AccessMode::Tokens(tokens) => {
                 let tokens = tokens.borrow();
@@ -119,26 +122,36 @@ impl ApiAuth {
     fn is_open(&self, path: &str) -> bool {
         match path {
             "/metrics" => self.open.metrics,
-            "/v1/status" => self.open.status,
-            // Problems are derived from both the status and the metrics.
-            "/v1/problems" => self.open.status && self.open.metrics,
             OPENAPI_PATH => self.open.openapi,
             _ => false,
         }
     }
 
-    /// Authorizes a read of `path`, which needs no token unless the operator restricts it.
+    /// Authorizes a read of `path`, which describes the node.
     fn authorize_open(&self, request: &Request, path: &str) -> Result<(), Refusal> {
         match self.is_open(path) {
             true => Ok(()),
-            false => self.authorize(request, rule(path)).map(drop),
+            false => self.authorize_admin(request, rule(path)).map(drop),
         }
     }
 
-    /// Authorizes an admin command. Without configured tokens, every command passes.
+    /// Authorizes an admin command. It runs before `?node=` forwards the command, so the first node
+    /// checks the real caller.
     fn authorize_admin(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
-        let AccessMode::Tokens(tokens) = &self.mode else {
-            return Ok(None);
+        let tokens = match &self.mode {
+            AccessMode::Tokens(tokens) => tokens,
+            AccessMode::Open(None) => return Ok(None),
+            AccessMode::Open(Some(sites)) => {
+                return sites.check(request).map(|()| None).map_err(closed);
+            }
+            AccessMode::Closed if is_from_loopback(request) => return Ok(None),
+            AccessMode::Closed => {
+                return Err(closed(
+                    "without --api-token-file, a production node accepts this request only from \
+                     loopback, and not through a proxy or from a web page; send it on the node's \
+                     machine, or configure API tokens",
+                ));
+            }
         };
         let (principal, token) = authenticate(&tokens.borrow(), request.headers(), rule.scope)?;
         if !rule.is_namespaced {
@@ -149,27 +162,10 @@ impl ApiAuth {
         Ok(Some((principal, token)))
     }
 
-    /// Rejects a membership command from another machine if this production node has no tokens.
-    /// It runs before `?node=` forwards a command, so the first node checks the real caller.
-    fn check_caller(&self, request: &Request) -> Result<(), Refusal> {
-        let path = request.uri().path();
-        let is_restricted =
-            matches!(self.mode, AccessMode::Closed) && !REMOTE_COMMANDS.contains(&path);
-        if !is_restricted || is_from_loopback(request) {
-            return Ok(());
-        }
-        metrics::api_refusals("-", "closed").increment(1);
-        Err(Refusal::forbidden(format!(
-            "without --api-token-file, a production node accepts {path} only from loopback and \
-             not through a proxy; run the command on the node's machine, or configure API tokens"
-        )))
-    }
-
     /// Authorizes an application request.
     fn authorize(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
         if let AccessMode::Closed = self.mode {
-            metrics::api_refusals("-", "closed").increment(1);
-            return Err(Refusal::forbidden(
+            return Err(closed(
                 "in production, the API rejects this request until --api-token-file is set",
             ));
         }
@@ -247,6 +243,12 @@ impl ApiAuth {
     }
 }
 
+/// Rejects a request to a node without tokens.
+fn closed(message: &'static str) -> Refusal {
+    metrics::api_refusals("-", "closed").increment(1);
+    Refusal::forbidden(message)
+}
+
 /// Whether the caller is on this machine. A local proxy connects from loopback on behalf of other
 /// machines, so its requests do not count. Neither does a request whose peer address is unknown.
 fn is_from_loopback(request: &Request) -> bool {
@@ -254,7 +256,8 @@ fn is_from_loopback(request: &Request) -> bool {
     let is_proxied = request.headers().keys().any(|name| {
         name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str())
     });
-    !is_proxied && peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback())
+    let is_local = peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback());
+    is_local && !is_proxied && names_loopback(request)
 }
 
 fn authenticate(
@@ -335,7 +338,7 @@ fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scop
     }
 }
 
-/// Middleware for the routes that need no token unless the operator restricts them.
+/// Middleware for the routes that describe the node, some of which `api-open` opens.
 pub(super) async fn open(State(auth): State<ApiAuth>, request: Request, next: Next) -> Response {
     match auth.authorize_open(&request, request.uri().path()) {
         Ok(()) => next.run(request).await,
@@ -362,8 +365,7 @@ pub(super) async fn admin_commands(
     next: Next,
 ) -> Response {
     let rule = rule(request.uri().path());
-    let allowed = auth.check_caller(&request);
-    match allowed.and_then(|()| auth.authorize_admin(&request, rule)) {
+    match auth.authorize_admin(&request, rule) {
         Ok(known) => {
             log_request(known.as_ref(), &request, rule.scope);
             let run = |request| next.run(request);

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use roomcast_platform::files::{credential_lines, credential_warnings, wrapped_credential};
+use roomcast_platform::files::credential_lines;
 
 use super::crypto::{Algorithm, Key, Material};
 use super::{jwks, pem};
@@ -22,7 +22,7 @@ const NO_KEY: &str = "has no public key that verifies tokens";
 /// The keys from one source: either secrets or public keys.
 pub(crate) struct Keys {
     all: Vec<Key>,
-    /// Skipped keys and likely mistakes in the source.
+    /// Describes the keys of a set that cannot verify tokens.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl Keys {
             all: secrets
                 .map(|secret| Material::Secret(secret.into()).into())
                 .collect(),
-            warnings: credential_warnings(&credential_lines(text)?),
+            warnings: Vec::new(),
         })
     }
 
@@ -90,8 +90,7 @@ impl Keys {
         let (mut all, mut warnings) = (Vec::new(), Vec::new());
         for (entry, number) in jwks::entries(text)?.iter().zip(1..) {
             if entry["d"].is_string() {
-                let warning = format!("key {number} is a private key");
-                warnings.insert(0, warning);
+                return Err(format!("has a private key as key {number}"));
             }
             match jwks::key(entry) {
                 Ok(key) => all.push(key),
@@ -166,11 +165,9 @@ pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     }
     for (line, number) in &lines {
         if line.len() < SECRET_BYTES_MIN {
-            let problem = format!("has a secret of fewer than {SECRET_BYTES_MIN} bytes");
-            return Err(match wrapped_credential(&lines) {
-                Some(wrapped) => format!("{problem} in line {number}; {wrapped}"),
-                None => format!("{problem} in line {number}"),
-            });
+            return Err(format!(
+                "has a secret of fewer than {SECRET_BYTES_MIN} bytes in line {number}"
+            ));
         }
         if line.len() > SECRET_BYTES_MAX {
             let problem = format!("has more than {SECRET_BYTES_MAX} bytes");

@@ -7,9 +7,9 @@ use std::ops::Range;
 
 use roomcast_types::limits;
 
+use super::mistakes::has_placeholder;
 use super::ownership::splits_uuid;
 use super::pattern::{Part, Pattern, expand};
-use super::warnings::has_placeholder;
 use crate::auth::jwt::Claims;
 
 /// With `/`, a value would name a namespace below that of another value. With `*`, its namespace

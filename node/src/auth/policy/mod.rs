@@ -21,7 +21,7 @@
 //! - `grants`: the rules with one client's claims substituted.
 //! - `rooms_claim`: the rights that a token's `rooms` claim adds.
 //! - `explain`: names the rules that allow or deny an action.
-//! - `warnings`: finds probable mistakes in a valid policy.
+//! - `mistakes`: rejects a policy that does not mean what it seems to.
 //! - `near_miss`: finds restrictions that a typing mistake has turned into something else.
 //! - `canonical`: the form in which nodes compare their policies.
 
@@ -29,6 +29,7 @@ mod binding;
 mod canonical;
 mod explain;
 mod grants;
+mod mistakes;
 mod near_miss;
 mod ownership;
 mod parse;
@@ -36,19 +37,18 @@ mod pattern;
 mod rooms_claim;
 mod rule;
 mod section;
-mod warnings;
 
 use std::path::Path;
 
 pub(crate) use explain::Action;
 pub use grants::{Grants, TooMany};
+pub(crate) use mistakes::has_placeholder;
 pub(crate) use pattern::Room;
 use roomcast_platform::files::text;
 pub use roomcast_types::rights::Rights;
 use rooms_claim::RoomsClaim;
 pub(crate) use rule::{EventFacts, EventLimits, SIZE_FORM, Violation, check_event_name};
 use section::Section;
-pub(crate) use warnings::has_placeholder;
 
 use crate::auth::jwt::Claims;
 
@@ -62,12 +62,12 @@ pub struct Permissions {
 }
 
 impl Permissions {
-    /// Reads and parses a policy file. Blocks.
+    /// Reads and parses a policy file, and rejects its mistakes. Blocks.
     ///
     /// # Errors
     /// A description of the problem, worded to follow the file's name.
     pub fn read(path: &Path) -> Result<Self, String> {
-        Self::parse(&text::read(path)?)
+        Self::parse(&text::read(path)?)?.checked()
     }
 
     /// Parses the text of a policy file.

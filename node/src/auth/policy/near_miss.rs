@@ -1,34 +1,22 @@
 //! Finds restrictions that a typing mistake has turned into something else that is valid.
 
-use std::collections::BTreeSet;
-
+use super::mistakes::{Mistake, of_header, values};
 use super::parse::{CONNECT, SUBSCRIBERS};
 use super::rule::Rule;
-use super::warnings::{of_header, values};
 use super::{Permissions, Rights, Section};
 
 /// Other languages begin placeholders with these.
 const OPENING_BRACKETS: [char; 3] = ['[', '(', '<'];
 /// These are left over from TOML or from a regular expression.
-const LEFTOVERS: [char; 5] = [']', ')', '>', '"', '\\'];
-
-/// A line that probably does not restrict what its author meant to restrict.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NearMiss {
-    /// Worded to follow the file's name.
-    pub(crate) problem: String,
-    pub(crate) expected: &'static str,
-    /// Whether clients can connect whom the line was meant to keep out.
-    pub(crate) admits_strangers: bool,
-}
+const LEFTOVERS: [char; 6] = [']', ')', '>', '"', '\\', '$'];
 
 impl Permissions {
-    pub(crate) fn near_misses(&self) -> Vec<NearMiss> {
+    pub(super) fn near_misses(&self) -> Vec<Mistake> {
         let mut all = Vec::new();
         for section in &self.sections {
-            // A mistyped placeholder has its own warning.
+            // A mistyped placeholder has its own error.
             if of_header(section).is_none() {
-                all.extend(self.of_namespace(section));
+                all.extend(of_namespace(section));
             }
             for rule in section.all() {
                 let found = of_key(rule, section).or_else(|| of_room(rule));
@@ -41,49 +29,31 @@ impl Permissions {
                 ));
             }
         }
-        // One line can yield several rules. The most harmful represents the line.
-        all.sort_by_key(|miss| !miss.admits_strangers);
-        let mut seen = BTreeSet::new();
-        all.retain(|miss| seen.insert(miss.problem.clone()));
         all
     }
+}
 
-    /// Finds a header that misses its namespaces. A backend or a broader table then serves them
-    /// without the restriction.
-    fn of_namespace(&self, section: &Section) -> Option<NearMiss> {
-        let (name, line) = (section.header.as_str(), section.line);
-        let is_restricted = section.is_restricted();
-        // A name that could be intended counts as harmful only if the file shows the harm.
-        let falls_back = || {
-            let mut others = self
-                .sections
-                .iter()
-                .filter(|other| other.header != section.header);
-            others.any(|other| other.header.as_str().contains('*') && other.matches(name))
-        };
-        let (what, admits_strangers) = if section.binding.is_none() && name.contains(['{', '}']) {
-            ("brace", true)
-        } else if has_invisible_space(name) {
-            ("space", is_restricted)
-        } else if name.contains(OPENING_BRACKETS) {
-            ("bracket", falls_back())
-        } else if has_foreign_placeholder(name) {
-            ("placeholder syntax", falls_back())
-        } else if name.contains(LEFTOVERS) || has_loose_separator(name) {
-            ("stray character", is_restricted && falls_back())
-        } else if name.contains('$') {
-            ("$", false)
-        } else {
-            return None;
-        };
-        Some(NearMiss {
-            problem: format!(
-                "has the namespace {name:?}, whose {what} is part of the name (line {line})"
-            ),
-            expected: "a header such as [\"/chat\"], [\"/game-*\"] or [\"/org-{org}\"]",
-            admits_strangers,
-        })
-    }
+/// Finds a header that misses its namespaces. A backend or a broader table would serve them
+/// without the restriction.
+fn of_namespace(section: &Section) -> Option<Mistake> {
+    let (name, line) = (section.header.as_str(), section.line);
+    let what = if section.binding.is_none() && name.contains(['{', '}']) {
+        "brace"
+    } else if has_invisible_space(name) {
+        "space"
+    } else if name.contains(OPENING_BRACKETS) {
+        "bracket"
+    } else if has_foreign_placeholder(name) {
+        "placeholder syntax"
+    } else if name.contains(LEFTOVERS) || has_loose_separator(name) {
+        "stray character"
+    } else {
+        return None;
+    };
+    Some((
+        format!("has the namespace {name:?}, whose {what} is part of the name (line {line})"),
+        "a header such as [\"/chat\"], [\"/game-*\"] or [\"/org-{org}\"]",
+    ))
 }
 
 /// Whether a name has the placeholder of a router, a shell or a template, such as `/:org`.
@@ -135,7 +105,7 @@ pub(super) fn resembled_key(room: &str) -> Option<&'static str> {
 }
 
 /// Finds a restriction that is read as a room, because it has rights.
-fn of_key(rule: &Rule, section: &Section) -> Option<NearMiss> {
+fn of_key(rule: &Rule, section: &Section) -> Option<Mistake> {
     let (key, line) = (&rule.key, rule.line);
     let meant = resembled_key(key)?;
     let (restriction, expected) = match meant {
@@ -149,31 +119,22 @@ fn of_key(rule: &Rule, section: &Section) -> Option<NearMiss> {
         ),
     };
     let excludes_clients = !rule.when.0.is_empty() || rule.rights == Rights::default();
-    (restriction.is_none() && (excludes_clients || key == meant)).then(|| NearMiss {
-        problem: format!(
-            "has `{key}` with rights, so it names a room and keeps no client out (line {line})"
-        ),
-        expected,
-        admits_strangers: meant == CONNECT && excludes_clients,
-    })
+    let problem = format!(
+        "has `{key}` with rights, so it names a room and keeps no client out (line {line})"
+    );
+    (restriction.is_none() && (excludes_clients || key == meant)).then_some((problem, expected))
 }
 
 /// Finds a line that misses the rooms that it should reserve or limit.
-fn of_room(rule: &Rule) -> Option<NearMiss> {
+fn of_room(rule: &Rule) -> Option<Mistake> {
     let (key, line) = (&rule.key, rule.line);
-    has_invisible_space(key).then(|| NearMiss {
-        problem: format!("has the room {key:?}, whose space is part of the name (line {line})"),
-        expected: "a name without that space",
-        admits_strangers: false,
-    })
+    let problem = format!("has the room {key:?}, whose space is part of the name (line {line})");
+    has_invisible_space(key).then_some((problem, "a name without that space"))
 }
 
-fn of_values<'a>(mut values: impl Iterator<Item = &'a String>, line: usize) -> Option<NearMiss> {
-    values.any(String::is_empty).then(|| NearMiss {
-        problem: format!(
-            "has a condition that every token with an empty claim meets (line {line})"
-        ),
-        expected: "a value that is not empty",
-        admits_strangers: false,
-    })
+fn of_values<'a>(mut values: impl Iterator<Item = &'a String>, line: usize) -> Option<Mistake> {
+    let problem =
+        format!("has a condition that every token with an empty claim meets (line {line})");
+    let expected = "a value that is not empty";
+    values.any(String::is_empty).then_some((problem, expected))
 }

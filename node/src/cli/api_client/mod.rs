@@ -218,9 +218,9 @@ impl ApiClient {
         let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) else {
             return Ok(None);
         };
-        let tokens = ApiTokens::read(path);
-        let tokens = tokens.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
-        Ok(Some(tokens.token_for(scope).to_owned()))
+        let token = ApiTokens::read_for_caller(path, scope);
+        let token = token.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
+        Ok(Some(token))
     }
 }
 

@@ -101,7 +101,7 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
         Unusable(texts.join("\n  "))
     })?;
     let policy = loaded.policy();
-    for warning in [config.warnings(&policy), KeyFiles::of(&config).warnings()].concat() {
+    for warning in [config.warnings(), KeyFiles::of(&config).warnings()].concat() {
         print(&format!("WARNING  {warning}"))?;
     }
     if args.cluster {

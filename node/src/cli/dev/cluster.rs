@@ -22,7 +22,7 @@ use super::files::Files;
 use super::login;
 use super::plan::{NodePlan, Plan, url};
 use super::supervisor::{ChildEvent, Stop, Supervisor};
-use crate::config::{DevSettings, parse};
+use crate::config::{ApiTokens, DevSettings, Scope, parse};
 
 /// How often each node's `/readyz` is probed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -342,7 +342,7 @@ impl<'a> Console<'a> {
             url(*balancer)
         ));
         if let Some(login) = login {
-            let Files { secret, policy } = Files::in_dir(&self.config.data_dir);
+            let Files { secret, policy, .. } = Files::in_dir(&self.config.data_dir);
             print_line(&format!(
                 "  page      {}  (issues a token for any user name)",
                 url(*login)
@@ -372,6 +372,9 @@ impl<'a> Console<'a> {
         if let Some(node) = nodes.first() {
             print_line(&format!("  console   http://{}/console/", node.api));
         }
+        if login.is_some() {
+            self.print_api_token();
+        }
         if self.plan.is_exposed() {
             self.print_exposure();
         }
@@ -384,11 +387,27 @@ impl<'a> Console<'a> {
         ));
     }
 
+    /// Prints the generated token. The tokens of the user's own file stay secret.
+    fn print_api_token(&self) {
+        let mut passed = self.config.passed.iter();
+        if passed.any(|(flag, _)| *flag == "api-token-file") {
+            return;
+        }
+        let file = Files::in_dir(&self.config.data_dir).api_tokens;
+        let file = file.display().to_string();
+        // The nodes report an invalid file.
+        if let Ok(token) = ApiTokens::read_for_caller(&file, Scope::Operate) {
+            print_line(&format!(
+                "  token     {token}  (for the console; commands take --token-file {file})"
+            ));
+        }
+    }
+
     /// Warns that other machines can use the cluster, and says which addresses they cannot reach.
     fn print_exposure(&self) {
         let who = match self.plan.login {
             Some(_) => "Any client can get a token for any user name",
-            None => "Any client can connect, read and publish",
+            None => "Any program can connect, read and publish",
         };
         print_line(&format!(
             "Warning: the load balancer listens on {} and is reachable from the network. {who}.",

@@ -13,6 +13,8 @@ use roomcast_types::ids::Entropy;
 pub(super) const CLUSTER_SECRET_FILE: &str = "secret.toml";
 /// The file with the secret that signs tokens, in the data directory.
 const SECRET_FILE: &str = "jwt-secret";
+/// The API token file, in the data directory.
+const API_TOKENS_FILE: &str = "api-tokens";
 /// The policy file, in the data directory.
 const POLICY_FILE: &str = "policy.toml";
 const POLICY: &str = include_str!("../../../demo/chat/policy.toml");
@@ -30,11 +32,12 @@ const OLD_RULES: &str = r#"["/"]
 "user:{sub}" = "joined publish members history"
 "#;
 
-/// The secret and policy files. They are created once, and the user may edit them afterwards.
+/// The files of production mode. They are created once, and the user may edit them afterwards.
 #[derive(Debug, Clone)]
 pub(super) struct Files {
     pub(super) secret: PathBuf,
     pub(super) policy: PathBuf,
+    pub(super) api_tokens: PathBuf,
 }
 
 impl Files {
@@ -42,6 +45,7 @@ impl Files {
         Self {
             secret: data_dir.join(SECRET_FILE),
             policy: data_dir.join(POLICY_FILE),
+            api_tokens: data_dir.join(API_TOKENS_FILE),
         }
     }
 
@@ -49,6 +53,8 @@ impl Files {
     pub(super) fn make(&self) -> io::Result<()> {
         let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
         make(&self.secret, &format!("{}\n", secret.concat()))?;
+        let token = u128::from_be_bytes(Entropy::from_os().pid().0);
+        make(&self.api_tokens, &format!("dev all {token:032x}\n"))?;
         if fs::read_to_string(&self.policy).is_ok_and(|text| is_old_default(&text)) {
             fs::remove_file(&self.policy)?;
         }

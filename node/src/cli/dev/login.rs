@@ -25,7 +25,7 @@ use crate::app;
 use crate::auth::jwt::{self, Keys, SignatureCheck, UnverifiedToken};
 use crate::auth::tokens::{jwt_secrets, jwt_signing_secret};
 
-/// The audience of every token. The nodes require it with `strict`.
+/// The audience of every token.
 pub(super) const AUDIENCE: &str = "roomcast-dev";
 /// The lifetime of a login token. The page requests a new one for each connect and renewal.
 const LOGIN_TTL: Duration = Duration::from_secs(600);

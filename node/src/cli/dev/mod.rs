@@ -4,7 +4,7 @@
 //! - `plan`: the ports, directories and command lines of the nodes.
 //! - `supervisor`: starts, restarts and stops one node.
 //! - `balancer`: the load balancer.
-//! - `files`: the secret and the policy file for production mode.
+//! - `files`: the secret, the policy file and the API token for production mode.
 //! - `login`: the mock login server for production mode.
 //!
 //! Each node is a child process, so that the user can kill it. A child exits when its pipe from

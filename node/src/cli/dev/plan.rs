@@ -179,8 +179,9 @@ fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String
             let origins = page_origins(config.bind, config.port + LOGIN_PORT);
             flags.push(("jwt-secret-file", files.secret.display().to_string()));
             flags.push(("policy-file", files.policy.display().to_string()));
-            if config.is_strict() {
-                flags.push(("jwt-audience", AUDIENCE.to_owned()));
+            flags.push(("jwt-audience", AUDIENCE.to_owned()));
+            if !is_passed("api-token-file") {
+                flags.push(("api-token-file", files.api_tokens.display().to_string()));
             }
             if !is_passed("cors-origins") {
                 flags.push(("cors-origins", origins));
@@ -285,13 +286,14 @@ mod tests {
     }
 
     #[test]
-    fn only_strict_production_nodes_require_an_audience() {
+    fn production_nodes_have_an_audience_and_api_tokens() {
         let line = |config: &DevSettings| Plan::new(config).nodes[0].arguments.join(" ");
         let mut production = config(1, 3000);
         production.mode = Mode::Production;
-        assert!(!line(&production).contains("audience"));
-        production.passed.push(("strict", "true".to_owned()));
-        assert!(line(&production).contains("--jwt-audience roomcast-dev"));
+        let own = line(&production);
+        assert!(own.contains("--jwt-audience roomcast-dev") && own.contains("/api-tokens"));
+        production.passed.push(("api-token-file", "own".to_owned()));
+        assert!(!line(&production).contains("/api-tokens"));
     }
 
     #[test]

@@ -65,6 +65,7 @@ fn cookie_origins_follow_the_cors_origins() {
     std::fs::write(secrets.path(), "s".repeat(32)).unwrap();
     let given = [
         ("jwt-secret-file", secrets.path().to_str().unwrap()),
+        ("jwt-audience", "r"),
         ("jwt-cookie", "session"),
     ];
     let origins = |more: &[(&'static str, &str)]| {
@@ -116,8 +117,7 @@ fn each_of_several_issuers_needs_a_prefix_for_its_identities() {
 #[test]
 fn a_key_set_url_belongs_to_exactly_one_issuer() {
     let url = "https://keys.example/certs?p=1";
-    let read = |issuers: &str, urls: &str| {
-        let prefixes = format!("{}=", issuers.replace(',', "=,"));
+    let read = |issuers, urls: &str| {
         let config = serve(&[
             ("jwt-issuers", issuers),
             ("jwt-identity-prefixes", &prefixes),

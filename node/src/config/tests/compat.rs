@@ -23,6 +23,7 @@ fn files() -> TempDir {
     copy("private", tls.own.key);
     copy("authority", tls.ca);
     write("secret", SECRET);
+    write("tokens", "ops all 0123456789abcdef");
     write("policy", "[\"/\"]\nlobby = \"join\"\n");
     CLIENT_BUNDLE_FILES.iter().for_each(|name| write(name, ""));
     dir

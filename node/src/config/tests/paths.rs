@@ -46,27 +46,20 @@ fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_direct
 }
 
 #[test]
-fn a_shadowed_path_is_a_warning_and_strict_rejects_it() {
+fn a_path_that_names_two_files_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let text = "data_dir = \"src\"\nmode = \"development\"\npage_dir = \"demo\"\n";
-    let warnings = |config: &NodeConfig| config.warnings(&Permissions::default());
     let beside = dir.path().join("demo");
 
     std::os::unix::fs::symlink(std::path::absolute("demo").unwrap(), &beside).unwrap();
-    let linked = serve(dir.path(), text).unwrap();
-    assert_eq!(warnings(&linked), []);
+    serve(dir.path(), text).unwrap();
 
     std::fs::remove_file(&beside).unwrap();
     std::fs::create_dir(&beside).unwrap();
-    let shadowed = serve(dir.path(), text).unwrap();
-    let ignored = format!("takes precedence over `{}`", beside.display());
-    assert!(warnings(&shadowed)[0].to_string().contains(&ignored));
-    assert!(!linked.needs_restart_for(&shadowed));
-    let dev = DevSettings::check(collect(dir.path(), text, &[])).unwrap();
-    assert_eq!(dev.warnings, warnings(&shadowed));
-
-    let error = serve(dir.path(), &format!("{text}strict = true")).unwrap_err();
-    assert!(error.contains(&ignored), "{error}");
+    let error = serve(dir.path(), text).unwrap_err();
+    assert!(error.contains(beside.to_str().unwrap()), "{error}");
+    let errors = DevSettings::check(collect(dir.path(), text, &[])).unwrap_err();
+    assert_eq!(errors.0[0].key, "page_dir");
 }
 
 #[test]
@@ -78,7 +71,8 @@ fn the_node_watches_the_files_that_were_found() {
     };
     let policy = write("policy", "[\"/\"]\nlobby = \"join\"\n");
     let secret = write("secret", "0123456789abcdef0123456789abcdef\n");
-    let text = "data_dir = \"new\"\npolicy_file = \"policy\"\njwt_secret_file = \"secret\"\n";
+    let text = "data_dir = \"new\"\npolicy_file = \"policy\"\njwt_secret_file = \"secret\"\n\
+        jwt_audience = \"a\"";
     let config = serve(dir.path(), text).unwrap();
     assert!(!config.needs_restart_for(&serve(dir.path(), text).unwrap()));
     assert_eq!(
@@ -107,9 +101,8 @@ fn a_new_data_directory_stays_in_the_working_directory_and_is_reported() {
     );
     assert_eq!(reported(), std::path::absolute("new").ok());
 
-    let strict = serve(dir.path(), &format!("{text}\nstrict = true")).unwrap();
-    let warnings = strict.warnings(&Permissions::default());
-    assert_eq!(warnings[0].to_error().key, "data_dir");
+    let warnings = serve(dir.path(), text).unwrap().warnings();
+    assert!(warnings[0].to_string().starts_with("data_dir"));
 
     // It may belong to another node that shares the file.
     std::fs::create_dir(dir.path().join("new")).unwrap();

@@ -14,7 +14,6 @@ transfer-bytes-per-second | 100KiB | `100KiB` is out of range => 1MiB to
 client-addr | 3001 | `3001` is not a valid listen address => IP:PORT
 api-addr | a.example:1 | `a.example:1` is not a valid listen address =>
 peer-addr | 127.0.0.1:99999 | `127.0.0.1:99999` is not a valid listen address =>
-firewalled-ports | 5000 | has `5000`, which is not a valid port name => a list of client, api
 peer-round-trip | 2s | `2s` is out of range => 1ms to 500ms
 feature-level-max | 3 | `3` is out of range => 4 to
 initial-cluster | 127.0.0.1:5001 | has `127.0.0.1:5001` without a node ID =>
@@ -31,7 +30,6 @@ advertise-peer | a b:1 | `a b:1` is not a valid address =>
 zone | two words | `two words` is not a valid zone => 1 to 63 letters
 groups | 257 | `257` is out of range => 1 to 256
 mode | test | `test` is not a valid mode => production or development
-strict | maybe | `maybe` is not a valid value => on or off
 policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file with a table
 policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
     with
@@ -92,13 +90,12 @@ backend-policies | /chat=drop | has `drop`, which is not a valid policy => NAMES
 backend-policies | /a=wait,/a=refuse | lists `/a` twice => NAMESPACE=POLICY
 backend-wait | 1h | `1h` is out of range => 0ms to 5m
 backend-call-timeout | 0s | `0ms` is out of range => 1s to 10m
-api-open | status,peers | has `peers`, which is not a valid value => none, or a list of
+api-open | metrics,peers | has `peers`, which is not a valid value => none, or a list of
 api-open | none | closes endpoints, but there are no API tokens to access them with => api-token
-api-token-file | src | `src` cannot be read: Is a directory (os error 21) => a file with one
+api-token-file | src | `src` cannot be read: Is a directory (os error 21) => a file whose lines
 jwt-issuers | acme.eu.auth0.com | has `acme.eu.auth0.com`, which is not a valid issuer URL => URL
 jwt-issuers | http://a.example | has `http://a.example`, which does not use HTTPS => URL
-jwt-issuers | https://a.example | requires jwt-audience, or tokens issued for other applications \
-    would be accepted => the
+jwt-issuers | http://a.example | has `http://a.example`, which does not use HTTPS => URLs
 jwt-jwks-urls | a=https://b.example | has `a`, which is not in jwt-issuers => the URL of the key set
 jwt-identity-claim | aud | `aud` is not a claim that identifies a user => the name of one claim
 outgoing-ca-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file
@@ -150,7 +147,6 @@ data-dir @/data
 client-addr 127.0.0.1:1
 api-addr 127.0.0.1:2
 peer-addr 127.0.0.1:3
-firewalled-ports api,peer
 feature-level-max 5
 initial-cluster 1=a.example:1,2=b.example:1
 role core
@@ -159,8 +155,7 @@ zone west
 memory-limit 1GiB
 backup-max-age 26h
 mode development
-strict on
-api-token-file @/secret
+api-token-file @/tokens
 jwt-issuers https://a.example
 jwt-jwks-urls https://a.example/keys
 jwt-identity-claim user
@@ -187,6 +182,7 @@ backend-policies /b=refuse
 outgoing-ca-file @/authority
 trace-endpoint https://b.example
 admin-ui /admin
+retention-min 3m
 retention-by-namespace /a=1h
 retention-by-room /#a=last:1
 sessions-per-identity-policy refuse

@@ -32,30 +32,23 @@ fn text(config: &NodeConfig) -> String {
 
 #[test]
 fn the_report_lists_the_access_rules_of_each_port() {
-    let mut production = config(&[
-        (
-            "backend-policies",
-            "/chat=wait,/lobby=builtin,/lab-*=builtin",
-        ),
-        ("cors-origins", "https://app.example"),
-    ]);
+    let mut production = config(&[("cors-origins", "https://app.example")]);
     assert_eq!(
         text(&production),
         "\
-client 127.0.0.1:3000, TLS no: in /lobby /lab-*: any client; in all other namespaces: clients \
-that this application admits; pages of the origins in cors-origins
-API 127.0.0.1:4000, TLS no: without api-token-file: no application requests; admin commands \
-need no token
+client 127.0.0.1:3000, TLS no: in all other namespaces: clients that this application admits; \
+pages of the origins in cors-origins
+API 127.0.0.1:4000, TLS no: without api-token-file: no application requests; status and \
+commands on loopback
 peer 127.0.0.1:5000, TLS yes: no other node, because no secret is set
 "
     );
-    let tokens = "0123456789abcdef\nbilling publish 0123456789abcdef0\n";
+    let tokens = "ops all 0123456789abcdef\nbilling publish 0123456789abcdef0\n";
     production.api.tokens = Some(ApiTokens::parse(tokens).unwrap());
     let said = text(&production);
     for words in [
         "in all other namespaces: clients that a backend or this application admits;",
-        "tokens: 1 with all scopes, 1 with limited scopes; without a token: status, metrics, \
-         openapi\n",
+        "tokens: 1 with all scopes, 1 with limited scopes; without a token: metrics, openapi\n",
     ] {
         assert!(said.contains(words), "{said}");
     }
@@ -77,17 +70,11 @@ fn the_report_lists_the_clients_that_the_policy_file_admits() {
     let said = text(&config(&[
         ("policy-file", &policy),
         ("jwt-secret-file", &secret),
+        ("jwt-audience", "a"),
         ("backend-policies", "/lobby=builtin"),
     ]));
     let words = "tokens are checked; in /staff-*: clients with a token, subject to the policy \
                  file; in /: clients with a token and guests, subject to the policy file; in all \
                  other namespaces:";
     assert!(said.contains(words), "{said}");
-
-    let without_policy = text(&config(&[
-        ("jwt-secret-file", &secret),
-        ("backend-policies", "/lobby=builtin"),
-    ]));
-    let words = "in /lobby: any client with a token;";
-    assert!(without_policy.contains(words), "{without_policy}");
 }

@@ -88,11 +88,11 @@ impl Guarded {
         let guests = authorizer.clone();
         let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
         let authenticator = Authenticator::new(Arc::clone(&tokens), takes_guests);
-        let pubsub = Pubsub::without_claims().with_authorizer(Some(authorizer.clone()));
+        let pubsub = Pubsub::for_production(Some(authorizer.clone()));
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open_matching(|name| name.starts_with("/o-"), pubsub.clone())
-            .open("/app-a", Pubsub::without_claims())
+            .open("/app-a", Pubsub::default())
             .open("/unlisted", pubsub)
             .with_authenticator(Some(authenticator));
         Self {

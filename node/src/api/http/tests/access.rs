@@ -17,11 +17,11 @@ use crate::api::http::{Access, Extra, json, router};
 use crate::api::operations::Operations;
 use crate::config::ApiTokens;
 
-const TOKEN: &str = "a-token-of-this-test";
+const TOKEN: &str = "a-token-of-this-test-1";
 
 fn tokens() -> Access {
     let mut file = tempfile::NamedTempFile::new().unwrap();
-    std::io::Write::write_all(&mut file, format!("{TOKEN}\n").as_bytes()).unwrap();
+    std::io::Write::write_all(&mut file, format!("test all {TOKEN}\n").as_bytes()).unwrap();
     Access::Tokens(ApiTokens::read(file.path().to_str().unwrap()).unwrap())
 }
 
@@ -75,11 +75,11 @@ async fn protected_routes_require_a_valid_token() {
     let basic = format!("Basic {TOKEN}");
     let cases: [(Access, Option<&str>, [u16; 6]); 7] = [
         (Access::Open, None, [200, 200, 200, 200, 503, 503]),
-        (Access::Closed, None, [200, 200, 200, 200, 403, 403]),
-        (Access::Closed, Some(&right), [200, 200, 200, 200, 403, 403]),
-        (tokens(), None, [200, 200, 200, 401, 401, 401]),
-        (tokens(), Some(&wrong), [200, 200, 200, 401, 401, 401]),
-        (tokens(), Some(&basic), [200, 200, 200, 401, 401, 401]),
+        (Access::Closed, None, [200, 403, 200, 403, 403, 403]),
+        (Access::Closed, Some(&right), [200, 403, 200, 403, 403, 403]),
+        (tokens(), None, [200, 401, 200, 401, 401, 401]),
+        (tokens(), Some(&wrong), [200, 401, 200, 401, 401, 401]),
+        (tokens(), Some(&basic), [200, 401, 200, 401, 401, 401]),
         (tokens(), Some(&right), [200, 200, 200, 200, 503, 503]),
     ];
     let paths = [
@@ -99,7 +99,7 @@ async fn protected_routes_require_a_valid_token() {
 }
 
 #[tokio::test]
-async fn without_tokens_only_loopback_may_change_the_membership() {
+async fn without_tokens_only_loopback_may_read_the_status_or_send_commands() {
     let cases = [
         (Access::Closed, Some("127.0.0.1:9"), false),
         (Access::Closed, Some("[::1]:9"), false),
@@ -112,13 +112,21 @@ async fn without_tokens_only_loopback_may_change_the_membership() {
     ];
     for (access, peer, is_rejected) in cases {
         for path in [
+            "/v1/status",
+            "/v1/problems",
+            "/v1/drain",
+            "/v1/snapshot",
+            "/v1/transfer-leader",
             "/v1/add-node",
             "/v1/remove-node",
             "/v1/remove-node?node=2",
             "/v1/preview-settings",
             "/v1/confirm-settings",
         ] {
-            let mut request = Request::post(path)
+            let is_read = ["/v1/status", "/v1/problems"].contains(&path);
+            let mut request = Request::builder()
+                .method(if is_read { "GET" } else { "POST" })
+                .uri(path)
                 .header(header::CONTENT_TYPE, "application/json")
                 .header(header::AUTHORIZATION, format!("Bearer {TOKEN}"));
             if let Some(peer) = peer {
@@ -129,6 +137,32 @@ async fn without_tokens_only_loopback_may_change_the_membership() {
             assert_eq!(rejected, is_rejected, "{path} of {access:?} from {peer:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
+    for (name, value, in_development, in_production) in [
+        ("host", "localhost:4000", 200, 200),
+        ("host", "a.example:4000", 403, 403),
+        ("origin", "https://a.example", 403, 403),
+        ("origin", "http://localhost:8080", 200, 403),
+        ("x-forwarded-for", "192.0.2.1", 200, 403),
+    ] {
+        for (access, path, expected) in [
+            (Access::Open, "/v1/status", in_development),
+            (Access::Closed, "/v1/status", in_production),
+            (Access::Open, "/metrics", 200),
+            (Access::Closed, "/metrics", 200),
+        ] {
+            let peer = ConnectInfo(SocketAddr::from(([127, 0, 0, 1], 9)));
+            let request = Request::get(path).header(name, value).extension(peer);
+            let answer = ask(&access, request.body(Body::empty()).unwrap()).await;
+            assert_eq!(answer.status(), expected, "{path} of {access:?}: {value}");
+        }
+    }
+    let history = Request::get("/v1/history?room=a").header("host", "a.example");
+    let answer = ask(&Access::Open, history.body(Body::empty()).unwrap()).await;
+    assert_eq!(answer.status(), StatusCode::FORBIDDEN);
 }
 
 /// A browser's `EventSource` never reconnects after any other response.

@@ -318,7 +318,7 @@ async fn malformed_commands_are_rejected_with_a_json_error() {
 async fn a_cross_origin_form_cannot_run_commands() {
     let port = port(8).await;
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
-    let head = "POST /v1/drain HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n";
+    let head = "POST /v1/drain HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n";
     let rest = "Content-Length: 2\r\nConnection: close\r\n\r\n{}";
     stream
         .write_all(format!("{head}{rest}").as_bytes())
@@ -367,7 +367,7 @@ async fn a_pool_of_idle_connections_does_not_lock_out_an_operator() {
     let mut pool = Vec::new();
     for number in 0..12 {
         let mut stream = TcpStream::connect(&port.address).await.unwrap();
-        let request = b"GET /v1/status HTTP/1.1\r\nhost: node\r\n\r\n";
+        let request = b"GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n";
         stream.write_all(request).await.unwrap();
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {

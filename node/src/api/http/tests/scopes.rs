@@ -195,7 +195,7 @@ async fn only_routes_configured_as_open_need_no_token() {
         ..ApiOpen::NONE
     };
     for (open, statuses) in [
-        (ApiOpen::ALL, [200, 200, 200]),
+        (ApiOpen::ALL, [200, 401, 200]),
         (ApiOpen::NONE, [401, 401, 401]),
         (metrics, [200, 401, 401]),
     ] {
@@ -290,7 +290,7 @@ async fn a_request_is_rejected_if_its_token_is_removed_before_its_body_arrives()
         let body = Body::from_stream(stream::pending::<Result<Bytes, std::io::Error>>());
         let mut response = Box::pin(router.clone().oneshot(post(path, body)));
         assert!(futures_util::poll!(&mut response).is_pending(), "{path}");
-        changes.send_replace(ApiTokens::parse("other-0123456789abcdef").unwrap());
+        changes.send_replace(ApiTokens::parse("other all other-0123456789abcdef").unwrap());
         let response = timeout(SOON, response).await.expect(path).unwrap();
         match is_grpc(path) {
             true => assert_eq!(response.headers()["grpc-status"], "16", "{path}"),
@@ -307,6 +307,6 @@ async fn a_backup_fails_visibly_when_its_token_is_removed() {
         .await
         .unwrap();
     assert_eq!(response.status(), 200);
-    changes.send_replace(ApiTokens::parse("other-0123456789abcdef").unwrap());
+    changes.send_replace(ApiTokens::parse("other all other-0123456789abcdef").unwrap());
     response.into_body().collect().await.unwrap_err();
 }

@@ -83,18 +83,15 @@ fn a_public_key_is_rejected_as_a_secret_and_a_wrapped_secret_is_reported() {
             "a public key",
         ),
         (public, "a public key"),
-        (format!("{full}\nZg=="), "wrapped"),
+        (format!("{full}\nZg=="), "in line 2"),
     ] {
         let error = Keys::secrets(&text).unwrap_err();
         assert!(error.contains(cause), "{error}");
     }
-    let keys = Keys::secrets(&format!("{full}\n{full}")).unwrap();
-    assert!(keys.warnings[0].contains("wrapped"));
 }
 
 #[test]
-fn a_private_jwk_works_with_a_warning() {
-    let keys = Keys::public(&rsa_jwk("d", json!("AQAB"))).unwrap();
-    assert_eq!(keys, Keys::public(&file("rsa.public.pem")).unwrap());
-    assert!(keys.warnings[0].contains("private key"));
+fn a_private_jwk_is_rejected() {
+    let error = Keys::public(&rsa_jwk("d", json!("AQAB"))).unwrap_err();
+    assert!(error.contains("private key"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Tests that a small typing mistake never widens access without a warning, unless the result is
+//! Tests that a small typing mistake never widens access without an error, unless the result is
 //! an ordinary rule. Each test defines "ordinary" on the file's text, without the parser.
 //!
 //! - `policy`: the policy file.

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{assert_none, only_change, typos};
 use crate::auth::jwt::Claims;
 use crate::auth::policy::{EventFacts, Room};
-use crate::config::{Permissions, Warning};
+use crate::config::Permissions;
 
 /// Each file, after the namespaces that its application uses.
 const FILES: [(&[&str], &str); 4] = [
@@ -176,10 +176,10 @@ fn is_namespace(header: &str) -> bool {
 
 #[test]
 fn a_typo_in_a_policy_never_widens_access_silently() {
-    let mut warned = 0;
+    let mut rejected = 0;
     for (namespaces, file) in FILES {
         let policy = Permissions::parse(file).unwrap();
-        assert_eq!(Warning::of_policy(&policy), []);
+        assert_eq!(policy.clone().checked().err(), None);
         let intended = access(&policy, namespaces);
         let mut failures = Vec::new();
         // After an error, an author may write a condition like the file's other rules.
@@ -201,20 +201,12 @@ fn a_typo_in_a_policy_never_widens_access_silently() {
             if gained.is_empty() {
                 continue;
             }
-            let warnings = Warning::of_policy(&policy);
-            // Working policies can have an empty value, or a name such as `/$SYS`.
-            let may_be_intended = text.contains('$') || text.contains("= \"\"");
-            let must_reject =
-                !may_be_intended && gained.iter().any(|(_, _, action)| action == CONNECT);
-            match warnings
-                .iter()
-                .any(|warning| warning.is_strict_error() || !must_reject)
-            {
-                true => warned += 1,
+            match policy.checked().is_err() {
+                true => rejected += 1,
                 false => failures.push(text),
             }
         }
         assert_none(file, &failures);
     }
-    assert!(warned > 500, "only {warned} typos widen access");
+    assert!(rejected > 500, "only {rejected} typos widen access");
 }

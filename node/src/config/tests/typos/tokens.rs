@@ -7,7 +7,7 @@ use crate::config::{ApiTokens, Scope};
 
 const SECRETS: [&str; 2] = [
     "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b",
-    "/k3Vq9ZxT0bLw7RmYc2HdE8uPn5JgA4sXo6iFz1B",
+    "k/3Vq9ZxT0bLw7RmYc2HdE8uPn5JgA4sXo6iFz1B",
 ];
 const NAMESPACES: [&str; 4] = ["/", "/org-acme-holdings", "/org-acme-holdings2", "/org-b"];
 /// A word with this many consecutive characters of a secret cannot be guessed without the secret.
@@ -60,7 +60,7 @@ fn is_ordinary(text: &str, secret: &str) -> bool {
 
 #[test]
 fn a_typo_in_a_token_file_never_widens_access_silently_or_reveals_a_token() {
-    let mut warned = 0;
+    let mut rejected = 0;
     for secret in SECRETS {
         for rule in [
             "acme read,/org-acme-holdings",
@@ -68,7 +68,6 @@ fn a_typo_in_a_token_file_never_widens_access_silently_or_reveals_a_token() {
         ] {
             let file = format!("# https://wiki.example\n{rule} {secret}\n");
             let tokens = ApiTokens::parse(&file).unwrap();
-            assert_eq!(tokens.warnings().count(), 0);
             let intended = access(&tokens, &file, secret);
             let mut failures = Vec::new();
             // A forgotten token is an error, unless a second mistake hides it.
@@ -77,28 +76,18 @@ fn a_typo_in_a_token_file_never_widens_access_silently_or_reveals_a_token() {
                     Ok(tokens) => tokens,
                     Err(error) => {
                         assert!(!has_part_of(secret, &error), "{error}");
+                        rejected += 1;
                         continue;
                     }
                 };
-                let warnings: Vec<_> = tokens.warnings().collect();
-                assert!(
-                    !has_part_of(secret, &format!("{warnings:?}")),
-                    "{warnings:?}"
-                );
-                if is_ordinary(&text, secret) || access(&tokens, &text, secret).is_subset(&intended)
+                if !is_ordinary(&text, secret)
+                    && !access(&tokens, &text, secret).is_subset(&intended)
                 {
-                    continue;
-                }
-                let with_strict = access(&tokens.without_strict_errors(), &text, secret);
-                match !warnings.is_empty()
-                    && with_strict.iter().all(|(needs_secret, ..)| *needs_secret)
-                {
-                    true => warned += 1,
-                    false => failures.push(text),
+                    failures.push(text);
                 }
             }
             assert_none(&file, &failures);
         }
     }
-    assert!(warned > 100, "only {warned} typos widen access");
+    assert!(rejected > 100, "only {rejected} typos are errors");
 }

@@ -5,7 +5,7 @@ use super::rule::{Conditions, Rule};
 use super::{Permissions, Rights, Section};
 
 /// The problem, worded to follow the file's name, and the expected form.
-type Mistake = (String, &'static str);
+pub(super) type Mistake = (String, &'static str);
 
 const DOUBLED: &str = "doubled braces are literal text";
 const CLAIM_FORM: &str = "a claim's name in single braces, such as {org}";
@@ -20,8 +20,20 @@ pub(crate) fn has_placeholder(text: &str) -> bool {
 }
 
 impl Permissions {
-    /// Returns each probable mistake once, with the expected form.
-    pub(crate) fn warnings(&self) -> Vec<Mistake> {
+    /// Rejects a policy with a mistake.
+    ///
+    /// # Errors
+    /// The first mistake and its line, worded to follow the file's name.
+    pub(crate) fn checked(self) -> Result<Self, String> {
+        let mut all = self.near_misses().into_iter().chain(self.mistakes());
+        match all.next() {
+            Some((problem, expected)) => Err(format!("{problem}; write {expected}")),
+            None => Ok(self),
+        }
+    }
+
+    /// Returns each mistake once, with the expected form.
+    fn mistakes(&self) -> Vec<Mistake> {
         let mut all = Vec::new();
         for rules in &self.sections {
             let (name, line) = (rules.header.as_str(), rules.line);
@@ -136,13 +148,13 @@ fn of_room(rule: &Rule) -> Option<Mistake> {
 mod tests {
     use super::*;
 
-    fn warnings(rules: &str) -> Vec<Mistake> {
+    fn mistakes(rules: &str) -> Vec<Mistake> {
         let policy = Permissions::parse(&format!("['/']\n{rules}"));
-        policy.unwrap().warnings()
+        policy.unwrap().mistakes()
     }
 
     #[test]
-    fn each_mistyped_placeholder_gets_one_warning() {
+    fn each_mistyped_placeholder_is_one_mistake() {
         for (rules, named) in [
             ("'a:${org}*' = 'join'", "`a:${org}*`, whose $"),
             ("'a:{{org}}' = 'join'", "doubled braces"),
@@ -159,14 +171,14 @@ mod tests {
             ("a = { allow = 'publish', events = ['{sub}'] }", "`{sub}`"),
             ("durable_subscribers.when.org = '{org}'", "`{org}`"),
         ] {
-            let found = warnings(rules);
+            let found = mistakes(rules);
             assert_eq!(found.len(), 1, "{rules}: {found:?}");
             assert!(found[0].0.contains(named), "{rules}: {found:?}");
         }
     }
 
     #[test]
-    fn a_section_that_admits_other_clients_than_it_seems_to_gets_one_warning() {
+    fn a_section_that_admits_other_clients_than_it_seems_to_is_one_mistake() {
         let acme = "['/acme']\n'*' = { allow = 'join', when.org = 'acme' }";
         for (rules, named) in [
             (acme, "every token may connect"),
@@ -174,7 +186,7 @@ mod tests {
             ("['/o-{org}']\n['/o-*-admin']", "belong to `/o-{org}`"),
             ("['/o-{org}'.guests]", "guests cannot connect"),
         ] {
-            let found = warnings(rules);
+            let found = mistakes(rules);
             assert_eq!(found.len(), 1, "{rules}: {found:?}");
             assert!(found[0].0.contains(named), "{rules}: {found:?}");
         }
@@ -183,19 +195,52 @@ mod tests {
             "connect = true\n['/{org}']",
             "lobby = 'join'\n['/*']\n['/o-{org}']\n['/o-{org}/*']",
         ] {
-            assert!(warnings(&format!("{acme}\n{more}")).is_empty(), "{more}");
+            assert!(mistakes(&format!("{acme}\n{more}")).is_empty(), "{more}");
         }
     }
 
     #[test]
-    fn intended_patterns_get_no_warning() {
+    fn a_near_miss_is_an_error_that_names_its_line() {
+        let checked = |lines: &str| Permissions::parse(&format!("['/']\n{lines}"))?.checked();
+        for lines in [
+            "connect = { allow = 'join', when.a = 1 }",
+            "connect = ['join', { allow = 'join', when.a = 1 }]",
+            "connect = ''",
+            "connect = 'join'",
+            "connect.when.a = ''",
+            "durable_subscriber = { allow = '', when.a = 1 }",
+            "'news ' = 'join'",
+            "['/org-{org']",
+            "['/org-{org} ']",
+            "['/org-<org>']",
+            "['/org-:org']",
+            "['/org-#{org}']",
+            "['/org-$org']",
+            "['/chat/']",
+        ] {
+            let error = checked(lines).unwrap_err();
+            assert!(error.contains("(line 2)"), "{lines}: {error}");
+        }
+        for lines in [
+            "['/org:acme']\n['/*']",
+            "['/Acme Café']\nconnect.when.a = 1\n['/*']",
+            "lobby = 'join'\ncontent = { allow = 'join', when.a = 1 }",
+            "'connect*' = ''\nconnects = 'join'",
+            "connects = ''\nconnect = true",
+        ] {
+            assert_eq!(checked(lines).err(), None, "{lines}");
+        }
+    }
+
+    #[test]
+    fn intended_patterns_are_no_mistake() {
         for room in ["a:{org}*", "{socket}", "$a:{sub}:$", "{{{org}}}", "a{{}}"] {
             assert!(
-                warnings(&format!("'{room}' = 'publish'")).is_empty(),
+                mistakes(&format!("'{room}' = 'publish'")).is_empty(),
                 "{room}"
             );
         }
         let demo = Permissions::parse(include_str!("../../../demo/chat/policy.toml"));
-        assert!(demo.unwrap().warnings().is_empty());
+        demo.unwrap().checked().unwrap();
     }
 }
