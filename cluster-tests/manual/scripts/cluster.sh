@@ -1,12 +1,13 @@
 # Hidden set-up and assertions for docs/guides/cluster.md.
 
 ### three-nodes
-for n in 1 2 3; do curl -sf 127.0.0.1:400$n/v1/status | jq -e '.ready and (.nodes | length == 3)'; done
+practice_token=$(cut -d" " -f3 tokens)
+for n in 1 2 3; do curl -sf -H "authorization: Bearer $practice_token" 127.0.0.1:400$n/v1/status | jq -e '.ready and (.nodes | length == 3)'; done
 
 # Assertions for the pages that include this one. NODE is the number in the node's file name.
 # practice_api NODE PATH [CURL_OPTION...]
 practice_api() {
-  curl -sf -H "authorization: Bearer $(cat tokens)" "${@:3}" "${PRACTICE_SCHEME:-http}://127.0.0.1:400$1/v1/$2"
+  curl -sf -H "authorization: Bearer $practice_token" "${@:3}" "${PRACTICE_SCHEME:-http}://127.0.0.1:400$1/v1/$2"
 }
 practice_matches() { practice_api "$1" "$2" | jq -e "$3"; }
 # practice_publish NODE EVENT

@@ -2,12 +2,12 @@
 
 ### paths
 mkdir conf
-openssl rand -hex 32 > conf/tokens
+echo "ops all $(openssl rand -hex 32)" > conf/tokens
 printf 'api_token_file = "tokens"\npolicy_file = "missing.toml"\n' > conf/node.toml
 fails roomcast serve --config conf/node.toml 2> errors
 grep -F 'tried the working directory and `conf/missing.toml`' errors
 fails grep api_token_file errors
-openssl rand -hex 32 > tokens
-fails roomcast serve --config conf/node.toml --strict on 2> errors
-grep -F '`tokens` in the working directory takes precedence over `conf/tokens`' errors
+cp conf/tokens tokens
+fails roomcast serve --config conf/node.toml 2> errors
+grep -F '`tokens` in the working directory, and `conf/tokens`' errors
 rm tokens

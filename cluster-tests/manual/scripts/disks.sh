@@ -28,7 +28,7 @@ rejected roomcast backup verify cut.backup
 practice_publish 2 discarded
 # More revocations than one page has.
 for user in $(seq 1001); do
-  printf 'next\nfail\nurl=127.0.0.1:4001/v1/revoke\nheader="authorization: Bearer %s"\n' "$(cat tokens)"
+  printf 'next\nfail\nurl=127.0.0.1:4001/v1/revoke\nheader="authorization: Bearer %s"\n' "$practice_token"
   printf 'header="content-type: application/json"\ndata={"identity":"user-%s"}\n' "$user"
 done | tail -n +2 | curl --silent --parallel --parallel-max 8 --config - > /dev/null
 rejected roomcast revocations --api 127.0.0.1:4001

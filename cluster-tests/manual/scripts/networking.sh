@@ -7,7 +7,7 @@ practice_publish 1 plain
 export CURL_CA_BUNDLE=$PWD/ca.crt PRACTICE_SCHEME=https
 for n in 1 2 3; do
   fails curl -sf 127.0.0.1:300$n/healthz
-  fails curl -sf 127.0.0.1:400$n/v1/status
+  fails curl -sf 127.0.0.1:400$n/metrics
   practice_history $n plain
 done
 

@@ -87,7 +87,7 @@ restart() {
   if [ "$node_pid" ]; then kill "$node_pid"; wait "$node_pid"; fi
   cat claim.toml "$@" > roomcast.toml
   roomcast serve --config roomcast.toml --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
-    --strict on --policy-file policy.toml --jwt-secret-file jwt-secret 2> node.log & node_pid=$!
+    --policy-file policy.toml --jwt-secret-file jwt-secret 2> node.log & node_pid=$!
   await_ready 3000
 }
 connect() { roomcast check --url http://127.0.0.1:3000 --room user:42 --client-token-file "$1"; }

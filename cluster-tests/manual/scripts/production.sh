@@ -40,9 +40,9 @@ curl -sS --cacert ca/service.crt https://127.0.0.11:4000/v1/publish-batch -H "au
   -H 'content-type: application/json' -d '{"publishes":[{"rooms":[],"event":"e"},{"all":true,"event":"e"}]}' > batch
 grep -q 'names no room.*"offset"' batch
 
-# It also rejects a reloaded policy with a probable mistake.
+# A node rejects a reloaded policy with a mistake.
 echo '"chat:${org}" = "join"' >> node3/policy.toml
-await_text 'strict is on' node3.log
+await_text 'is part of the name' node3.log
 
 # A token without the audience is rejected.
 sign '"sub":"u42","org":"acme"' > secrets/check-token

@@ -7,21 +7,15 @@ for n in 1 2 3; do eventually jq -e '.proposed.retention == "30m"' data$n/settin
 for n in 1 2 3; do practice_status $n '.settings[] | select(.key == "retention") | .value == "1h"'; done
 eventually practice_matches 1 problems 'all(.problems[]; .name != "SettingsDiffer")'
 
-### warnings-and-strict-mode
+### errors-and-warnings
 fails roomcast config check --config node1.toml --retention-by-room '/#inbox:{sub}=7d' 2> rejected
-grep -q 'strict is on' rejected
+grep -q 'only the policy takes claims' rejected
 
 # The status shows a rejected reload until the next good one.
 mistake='retention_by_room = { "/#inbox:{sub}" = "7d" }'
 echo "$mistake" >> node1.toml
 kill -HUP "$(cat node1.pid)"
 eventually practice_matches 1 problems 'any(.problems[]; .name == "FileRefused")'
-sed -i '/^retention_by_room/d; /^strict/d' node1.toml
+sed -i '/^retention_by_room/d' node1.toml
 kill -HUP "$(cat node1.pid)"
 eventually practice_matches 1 problems 'all(.problems[]; .name != "FileRefused")'
-
-# Without strict, a warning follows the configuration across reloads.
-stop 1; start 1; ready 1
-echo "$mistake" >> node1.toml
-kill -HUP "$(cat node1.pid)"
-await_text 'probably a mistake' node1.log
