@@ -4,13 +4,13 @@ name: roomcast
 
 x-settings: &settings
   ROOMCAST_MODE: development
-  ROOMCAST_STRICT: "on"
   ROOMCAST_CONFIG: /etc/roomcast/secret.toml
   ROOMCAST_DATA_DIR: /var/lib/roomcast/node
   ROOMCAST_CLIENT_ADDR: 0.0.0.0:3000
   ROOMCAST_API_ADDR: 0.0.0.0:4000
   ROOMCAST_PEER_ADDR: 0.0.0.0:5000
-  ROOMCAST_FIREWALLED_PORTS: client,api,peer
+  # Development mode serves only loopback and these hosts, by which other containers reach the cluster.
+  ROOMCAST_CORS_ORIGINS: http://load-balancer,http://node1,http://node2,http://node3
   ROOMCAST_INITIAL_CLUSTER: 1=node1:5000,2=node2:5000,3=node3:5000
 
 x-node: &node

@@ -153,7 +153,6 @@ gateway:
 # (docs/reference/configuration.md). Helm merges this map, and null removes a setting or a rule.
 # With --reuse-values, Helm can ignore null; use an empty string instead. These settings override
 # extraEnvFrom and a configuration file.
-#   strict: true              # recommended in production
 #   feature_level_max: 9      # keeps a rollback possible; see "Upgrading" in README.md
 #   retention_count: 2000000
 #   retention_by_room:
@@ -223,12 +222,11 @@ api:
   # true: it also listens on the pod's address, behind the Service <name>-api. Backends, HTTP and gRPC
   # clients, and scrapers of /metrics need this.
   expose: false
-  # An existing Secret whose key `tokens` has one token per line (openssl rand -hex 32), alone or
-  # after a name and scopes: `billing publish,read 4f…`. Without it, production nodes reject API
-  # clients, and any client that reaches the port can drain a node. Nodes reload it when it changes.
+  # An existing Secret whose key `tokens` has lines such as `billing publish,read 4f…` (openssl rand
+  # -hex 32). The chart's hooks and jobs need the scopes read and operate. Without it, production
+  # nodes serve only their own pod, except for /metrics. Nodes reload it when it changes.
   tokenSecret: ""
-  # The endpoints that need no token: none, or some of status,metrics,openapi. Empty: all three. Needs
-  # tokenSecret.
+  # The endpoints that need no token: none, or some of metrics,openapi. Empty: both. Needs tokenSecret.
   open: ""
 
 tls:
@@ -250,7 +248,8 @@ forwardedHeader: ""
 
 clients:
   # Origins of web pages that may use long-polling (CORS): ["https://app.example.com"], or ["*"].
-  # Empty: only the same origin in production, any origin in development.
+  # Empty: only the same origin in production. Development mode serves only loopback, the Services
+  # and these origins and their hosts.
   origins: []
   # The accepted issuers of client tokens (JWT), each exactly as in the `iss` claim, for example
   # ["https://acme.eu.auth0.com/"], and the audience that the tokens must have.

@@ -26,6 +26,8 @@ DELIVERIES = "roomcast_deliveries_total"
 APPLIED = {"image", "command", "environment", "volumes", "read_only", "healthcheck", "ports", "stop_signal"}
 APPLIED |= {"user", "depends_on"}
 IGNORED = {"build", "restart", "stop_grace_period"}
+# No port is published on loopback here, so requests name the containers' own addresses.
+ANY_HOST = {"ROOMCAST_CORS_ORIGINS": "*"}
 # A proxy in the environment must not receive these requests.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -91,9 +93,8 @@ class Host:
                 # A copy, because the umask of the checkout may hide the file from the image's user.
                 source = Path(shutil.copyfile(source, self.folder / source.name))
             mounts.append(Mount(source, volume["target"], volume.get("read_only", False)))
-        container = Container(
-            name, image, self.network, self.folder / name, command, spec.get("environment", {})
-        )
+        environment = {**spec.get("environment", {}), **ANY_HOST}
+        container = Container(name, image, self.network, self.folder / name, command, environment)
         container.create(mounts, spec.get("read_only", False))
         return container
 
@@ -107,7 +108,7 @@ class Host:
 
 def dev(host: Host) -> None:
     """`docker run -p 3000:3000 IMAGE dev`, and then `docker stop`."""
-    container = Container("dev", host.roomcast, host.network, host.folder / "dev", ["dev"])
+    container = Container("dev", host.roomcast, host.network, host.folder / "dev", ["dev"], ANY_HOST)
     container.create([], read_only=False)
     container.start()
     host.serves(container.url(3000))

@@ -21,9 +21,20 @@ pub fn tomorrow() -> u64 {
     now.unwrap_or_default().as_secs() + 86_400
 }
 
-/// A token with these claims, signed with [`SECRET`].
+/// The value of a node's `--jwt-audience`.
+pub const AUDIENCE: &str = "tests";
+
+/// A token for [`AUDIENCE`] with these claims, signed with [`SECRET`].
 #[must_use]
 pub fn sign(claims: &Value) -> String {
+    let mut claims = claims.clone();
+    claims["aud"] = json!(AUDIENCE);
+    sign_exactly(&claims)
+}
+
+/// Like [`sign`], but adds no audience.
+#[must_use]
+pub fn sign_exactly(claims: &Value) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
     token("HS256", claims, |signed| {
         hmac::sign(&key, signed).as_ref().to_vec()

@@ -3,7 +3,6 @@ replicas: 5
 core:
   membership: seeds
 settings:
-  strict: true
   jwt_audience: [rooms.example.com]
   retention_count: 2000000
   retention_by_room:

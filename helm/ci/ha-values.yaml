@@ -1,7 +1,5 @@
 # Five voters, hard anti-affinity, API port open to one scraper's namespace.
 replicas: 5
-settings:
-  strict: true
 antiAffinity: hard
 zoneSpread: hard
 api:

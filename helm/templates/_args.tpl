@@ -54,7 +54,7 @@
 - --forwarded-header
 - {{ . }}
 {{- end }}
-{{- with .Values.clients.origins }}
+{{- with include "roomcast.origins" . | fromJsonArray }}
 - --cors-origins
 - {{ join "," . | quote }}
 {{- end }}
@@ -174,6 +174,22 @@
 {{- end -}}
 {{- end -}}
 {{- join "," $ports -}}
+{{- end -}}
+
+{{/* The allowed origins, as JSON. Development mode serves only loopback and their hosts, so they include the Services. */}}
+{{- define "roomcast.origins" -}}
+{{- $origins := default list .Values.clients.origins -}}
+{{- if and (eq .Values.mode "development") (not (has "*" $origins)) -}}
+{{- range $name := list (include "roomcast.fullname" .) (include "roomcast.apiName" .) -}}
+{{- $host := printf "http://%s" $name -}}
+{{- $origins = append $origins $host -}}
+{{- range list $.Release.Namespace "svc" $.Values.clusterDomain -}}
+{{- $host = printf "%s.%s" $host . -}}
+{{- $origins = append $origins $host -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $origins -}}
 {{- end -}}
 
 {{/* The flags with which an operator's command reaches the node of its own pod, as JSON. */}}

@@ -173,8 +173,8 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- fail (printf "clients.issuers: `%s` is not a URL, so it needs an entry in clients.jwksUrls" .) -}}
 {{- end -}}
 {{- end -}}
-{{- if and .Values.clients.issuers (not (or .Values.clients.audience $settings.jwt_audience)) -}}
-{{- fail "clients.audience: required with clients.issuers, so that tokens issued for other applications are rejected" -}}
+{{- if and (or .Values.clients.issuers .Values.clients.tokenSecret) (not (or .Values.clients.audience $settings.jwt_audience)) -}}
+{{- fail "clients.audience: required with clients.issuers or clients.tokenSecret, so that tokens issued for other applications are rejected" -}}
 {{- end -}}
 {{- if and .Values.clients.policy .Values.clients.policyConfigMap -}}
 {{- fail "clients.policyConfigMap: cannot be combined with clients.policy" -}}

@@ -44,7 +44,7 @@ def check_cells(helm: str, chart: Path, kube: str, namespace: str,
                  if selects(source["podSelector"]["matchLabels"], labels(old_nodes))}
     claim("cells", f"reach each other's API port, but not the peer port: {reachable}", reachable == {"api"})
     node = tomllib.loads(guide.file("a.toml"))
-    settings = {"strict": node["strict"], **node["engine"], **node["cluster"]}
+    settings = {**node["engine"], **node["cluster"]}
     claim("cells", "have the settings of a.toml",
           yaml.safe_load(guide.file("cell.yaml"))["settings"] == settings)
     return {"the old cell": old, "the new cell": new}

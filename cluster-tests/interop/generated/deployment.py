@@ -114,7 +114,7 @@ def deploy(folder: Path) -> Iterator[Deployment]:
             self.wfile.write(json.dumps(WEBHOOK_RESPONSES[body["type"]]).encode())
 
     token = secrets.token_hex(32)
-    (folder / "tokens").write_text(token)
+    (folder / "tokens").write_text(f"tests all {token}")
     (folder / "webhook-secret").write_text(f"whsec_{secrets.token_hex(32)}")
     with ThreadingHTTPServer((HOST, 0), Application) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()

@@ -394,6 +394,8 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
         ("mode", "development"),
         ("client-addr", "0.0.0.0:3000"),
         ("api-addr", "0.0.0.0:4000"),
+        // Requests name the simulated hosts, which are not loopback.
+        ("cors-origins", "*"),
         ("retention", retention),
         ("retention-min", retention_min),
         ("resume-window", resume_window),

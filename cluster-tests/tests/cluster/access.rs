@@ -75,8 +75,7 @@ async fn is_jwt_secret(cluster: &Cluster, secret: &str) -> bool {
         text.trim_end_matches('=').to_owned()
     };
     let head = url_safe(br#"{"alg":"HS256"}"#);
-    let claims =
-        json!({ "sub": "ada", "aud": "a", "exp": roomcast_cluster_tests::jwt::tomorrow() });
+    let claims = json!({ "sub": "ada", "aud": "a", "exp": roomcast_cluster_tests::jwt::tomorrow() });
     let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());
@@ -91,9 +90,12 @@ async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
     let folder = tempfile::tempdir().unwrap();
     let comments = COMMENTS.join("\n");
     let file = write(folder.path(), "secrets", &format!("{comments}\n{SECRET}\n"));
+    let line = format!("ops all {SECRET}\n");
+    let tokens = write(folder.path(), "tokens", &format!("{comments}\n{line}"));
     let policy = write(folder.path(), "policy", "[\"/\"]\n\"lobby\" = \"join\"\n");
     let spec = production(1)
-        .flag("--api-token-file", &file)
+        .flag("--api-token-file", &tokens)
+        .flag("--jwt-audience", "a")
         .flag("--jwt-secret-file", &file)
         .flag("--policy-file", &policy);
     let cluster = Cluster::start(&spec).await.unwrap();
@@ -105,6 +107,7 @@ async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
     }
 
     write(folder.path(), "secrets", &format!("# {SECRET}\n"));
+    write(folder.path(), "tokens", &format!("# {line}"));
     let withdrawn = async {
         while is_api_token(&cluster, SECRET).await || is_jwt_secret(&cluster, SECRET).await {
             sleep(Duration::from_millis(200)).await;
@@ -117,19 +120,24 @@ async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
 fn a_node_does_not_start_with_json_or_only_comments_as_credentials() {
     let folder = tempfile::tempdir().unwrap();
     let check = |flag: &'static str, text: &str| {
-        let flags = [
+        let mut flags = vec![
             ("node-id", "1".to_owned()),
             ("data-dir", "data".to_owned()),
             ("initial-cluster", "1=127.0.0.1:5001".to_owned()),
             (flag, write(folder.path(), "file", text)),
         ];
+        flags.extend((flag == "jwt-secret-file").then(|| ("jwt-audience", "a".to_owned())));
         let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
         config.map(drop).map_err(|errors| errors.to_string())
     };
     let set = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": SECRET }] });
     let secret = format!("whsec_{SECRET}");
-    for flag in ["jwt-secret-file", "api-token-file", "webhook-secret-file"] {
-        let commented = format!("{}\n{secret}\n", COMMENTS.join("\n"));
+    for (flag, start) in [
+        ("jwt-secret-file", ""),
+        ("api-token-file", "ops all "),
+        ("webhook-secret-file", ""),
+    ] {
+        let commented = format!("{}\n{start}{secret}\n", COMMENTS.join("\n"));
         assert_eq!(check(flag, &commented), Ok(()), "{flag}");
         assert!(check(flag, &COMMENTS.join("\n")).is_err(), "{flag}");
         for json in [
@@ -206,7 +214,7 @@ fn a_false_placeholder_next_to_an_attachment_is_sent_as_null() {
 }
 
 #[tokio::test]
-async fn without_tokens_a_proxy_cannot_pass_membership_commands_on() {
+async fn without_tokens_a_proxy_cannot_pass_commands_on() {
     let cluster = Cluster::start(&production(2)).await.unwrap();
     let api = cluster.addrs[0].api;
     for path in ["/v1/add-node", "/v1/remove-node", "/v1/remove-node?node=2"] {
@@ -222,5 +230,6 @@ async fn without_tokens_a_proxy_cannot_pass_membership_commands_on() {
         // The command itself rejects the empty body, so the caller was authorized.
         assert_eq!(post(api, path, "accept: */*", "{}").await, 400, "{path}");
     }
-    assert_eq!(post(api, "/v1/snapshot", "via: 1.1 proxy", "{}").await, 200);
+    assert_eq!(post(api, "/v1/snapshot", "via: 1.1 proxy", "{}").await, 403);
+    assert_eq!(post(api, "/v1/snapshot", "accept: */*", "{}").await, 200);
 }

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// The deadline for a response.
 const SOON: Duration = Duration::from_secs(30);
-const TOKEN: &str = "a-token-of-this-test";
+const TOKEN: &str = "a-token-of-this-test-1";
 const JSON: &str = "application/json";
 /// The size limit of a request body.
 const BODY_BYTES_MAX: usize = 8 << 20;
@@ -290,7 +290,7 @@ fn in_the_query() -> Vec<Row> {
 async fn each_invalid_request_is_rejected_with_its_status_code_and_message() {
     let folder = tempfile::tempdir().unwrap();
     let tokens = folder.path().join("tokens");
-    std::fs::write(&tokens, format!("{TOKEN}\n")).unwrap();
+    std::fs::write(&tokens, format!("tests all {TOKEN}\n")).unwrap();
     let spec = ClusterSpec::new(1).flag("--api-token-file", tokens.to_str().unwrap());
     let cluster = Cluster::start(&spec).await.unwrap();
     let api = cluster.addrs[0].api;

@@ -24,7 +24,7 @@ const TOKENS: &str = "\
 billing publish billing-0123456789abcdef
 viewer read viewer-0123456789abcdef
 chat backend chat-0123456789abcdef
-old-operator-0123456789abcdef
+old all old-operator-0123456789abcdef
 ";
 
 /// Sends a request as curl does. Returns the connection after reading the response head.
@@ -122,29 +122,8 @@ async fn start(folder: &Path) -> (Cluster, PathBuf) {
     let spec = ClusterSpec::new(1)
         .flag("--api-token-file", tokens.to_str().unwrap())
         .flag("--admin-ui", "/admin")
-        .flag("--api-open", "status,openapi");
+        .flag("--api-open", "openapi");
     (Cluster::start(&spec).await.unwrap(), tokens)
-}
-
-#[tokio::test]
-async fn the_problems_have_the_warnings_of_a_reloaded_token_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let (cluster, tokens) = start(folder.path()).await;
-    let api = cluster.addrs[0].api;
-    let wrapped = format!("{TOKENS}# acme read,/org-acme\nacme-0123456789abcdef\n");
-    for (text, is_expected) in [(wrapped.as_str(), true), (TOKENS, false)] {
-        std::fs::write(&tokens, text).unwrap();
-        let is_shown = async || {
-            let (_, problems) = ask(api, "GET /v1/problems", "viewer", "").await;
-            problems.contains("gives all scopes to line 6")
-        };
-        let reloaded = async {
-            while is_shown().await != is_expected {
-                sleep(Duration::from_millis(100)).await;
-            }
-        };
-        timeout(SOON, reloaded).await.expect(text);
-    }
 }
 
 #[tokio::test]
@@ -158,7 +137,9 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let lacks = "the token billing lacks the scope read";
     let error = json!({ "code": "forbidden", "message": lacks });
     assert_eq!((status, &body["error"]), (403, &error));
-    assert_eq!(ask(api, "GET /metrics", "", "").await.0, 401);
+    for line in ["GET /metrics", "GET /v1/status", "GET /v1/problems"] {
+        assert_eq!(ask(api, line, "", "").await.0, 401, "{line}");
+    }
     assert_eq!(ask(api, "GET /metrics", "viewer", "").await.0, 200);
     assert!(roomcast(api, &tokens, "status").status.success());
 
@@ -185,7 +166,7 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
 
     std::fs::write(
         &tokens,
-        "billing publish billing-0123456789abcdef\nnew-operator-0123456789abcdef\n",
+        "billing publish billing-0123456789abcdef\nnew all new-operator-0123456789abcdef\n",
     )
     .unwrap();
     let end = timeout(SOON, heard.message()).await.unwrap().unwrap_err();
@@ -201,13 +182,13 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     assert_eq!(publish(api, "old-operator").await, 401);
     assert!(serve(api, "chat").await.is_err());
     // No backend remains registered.
-    let (_, status) = ask(api, "GET /v1/status", "", "").await;
+    let (_, status) = ask(api, "GET /v1/status", "new-operator", "").await;
     let status: Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["backends"], json!([]));
 
     let snapshot = roomcast(api, &tokens, "snapshot");
     assert!(snapshot.status.success(), "{snapshot:?}");
     let log = cluster.nodes[0].output();
-    assert!(log.contains("by=\"line 2\" path=\"/v1/snapshot\""), "{log}");
+    assert!(log.contains("by=\"new\" path=\"/v1/snapshot\""), "{log}");
     assert!(!log.contains("0123456789"), "a token is in the log");
 }

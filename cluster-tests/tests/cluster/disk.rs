@@ -443,7 +443,7 @@ async fn knock(client: SocketAddr) -> (Option<TcpStream>, String) {
     let Ok(mut stream) = TcpStream::connect(client).await else {
         return (None, String::new());
     };
-    let request = "GET /socket.io/?EIO=4&transport=websocket HTTP/1.1\r\nHost: x\r\n\
+    let request = "GET /socket.io/?EIO=4&transport=websocket HTTP/1.1\r\nHost: localhost\r\n\
         Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     let mut answer = [0; 12];

@@ -77,6 +77,7 @@ async fn two_generators_share_a_production_node_with_tls_tokens_and_limits() {
         ..ClusterSpec::new(1)
     }
     .flag("--jwt-secret-file", &path("secret"))
+    .flag("--jwt-audience", jwt::AUDIENCE)
     .flag("--policy-file", &path("policy"))
     .flag("--client-tls-cert-file", &path("tls.crt"))
     .flag("--client-tls-key-file", &path("tls.key"))

@@ -28,7 +28,7 @@ const SETTINGS: [(&str, &str, &str); 14] = [
     ("--resume-window", "2m", "1s"),
     ("--key-window", "1s", "5m"),
     ("--keys-max", "100000", "5"),
-    ("--event-bytes-max", "2kB", "1MB"),
+    ("--event-bytes-max", "2kB", "20kB"),
     ("--rooms-per-socket-max", "100", "4"),
     ("--room-name-bytes-max", "32", "200"),
     ("--namespaces-max", "3", "10000"),

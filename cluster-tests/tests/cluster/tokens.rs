@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal, Tap};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
-pub(crate) use roomcast_cluster_tests::jwt::{SECRET, sign};
+pub(crate) use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET, sign};
 use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::proxy::{Proxy, Route};
 use roomcast_testkit::wait::until_within;
@@ -54,6 +54,7 @@ impl Production {
             ..ClusterSpec::new(3)
         };
         let spec = spec
+            .flag("--jwt-audience", AUDIENCE)
             .flag("--jwt-secret-file", &write("jwt-secret", SECRET))
             .flag("--policy-file", &write("policy.toml", POLICY));
         let cluster = Cluster::start(&spec).await.unwrap();
@@ -261,6 +262,7 @@ async fn a_request_for_new_tokens_reaches_the_clients_of_a_member_and_a_gateway(
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, SECRET).unwrap();
     let spec = ClusterSpec::new(1).gateways(1);
+    let spec = spec.flag("--jwt-audience", AUDIENCE);
     let spec = spec.flag("--jwt-secret-file", secret.path().to_str().unwrap());
     let cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_all_ready().await.unwrap();

@@ -196,6 +196,7 @@ async fn check_revocation(moderator: &mut ApiClient<Channel>, bob: &mut Session)
 async fn start(rules: &str) -> (Cluster, ClusterSpec, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let mut spec = ClusterSpec::new(3).gateways(1).flag("--groups", "1");
+    spec = spec.flag("--jwt-audience", crate::tokens::AUDIENCE);
     for (flag, text) in [
         ("--jwt-secret-file", SECRET),
         ("--policy-file", &format!("['/']\nlobby = 'join'\n{rules}")),

@@ -101,7 +101,7 @@ def invalid_configuration(cluster: Cluster) -> None:
     secret = ["apiVersion=v1", "kind=Secret", "metadata.name=signing", f"stringData.secrets={'ab' * 32}"]
     with restricted(cluster):
         cluster.reinstall(*QUICK, "replicas=1", "gateway.enabled=true", "gateway.replicas=1",
-                          "mode=production", "settings.strict=true", f"clients.policy={POLICY}",
+                          "mode=production", f"clients.policy={POLICY}",
                           "clients.tokenSecret=signing", "clients.audience=e2e",
                           *(f"extraObjects[0].{pair}" for pair in secret))
         before = deployed()

@@ -58,8 +58,9 @@ class Cluster:
         self.chart = os.environ.get("CHART", str(FOLDER))
         self.image = os.environ.get("IMAGE", "")
         # The scale guard would outlive the namespace, and a test cluster may have one machine.
+        # Some scenarios connect to the addresses of pods.
         self.values: list[str] = ["mode=development", "secret=cluster-secret", "scaleGuard.enabled=false",
-                                  "antiAffinity=soft"]
+                                  "antiAffinity=soft", "clients.origins={*}"]
         if self.image:
             repository, _, tag = self.image.rpartition(":")
             self.values += [f"image.repository={repository}", f"image.tag={tag}"]
@@ -189,6 +190,8 @@ class Cluster:
     def status(self, ordinal: int = 0) -> Json:
         """What a node says of the cluster."""
         line = ["exec", f"{NAME}-{ordinal}", "-c", "roomcast", "--", "roomcast", "status", "--json"]
+        if "--api-token-file" in self.get("pod", f"{NAME}-{ordinal}")["spec"]["containers"][0]["args"]:
+            line += ["--token-file", "/etc/roomcast/api/tokens"]
         status: Json = json.loads(self.kubectl(*line))
         return status
 

@@ -182,7 +182,7 @@ def sole_founder(cluster: Cluster) -> None:
 def without_operator_token(cluster: Cluster) -> None:
     """No token may remove a node, and the same upgrade restarts the pod that stays."""
     cluster.kubectl("create", "secret", "generic", "tokens",
-                    f"--from-literal=tokens=chat-backend backend {secrets.token_hex(32)}")
+                    f"--from-literal=tokens=chat-backend backend,read {secrets.token_hex(32)}")
     cluster.reinstall("api.tokenSecret=tokens")
     cluster.apply("upgrade", "replicas=1", "podAnnotations.restart=now")
     cluster.one_cluster(1)

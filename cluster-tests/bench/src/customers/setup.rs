@@ -3,7 +3,7 @@
 use std::{fs, io};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::jwt::SECRET;
+use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -50,6 +50,7 @@ impl Setup {
             .flag("--mode", "production")
             .flag("--memory-limit", "2GiB")
             .flag("--jwt-secret-file", &write("jwt-secret", SECRET)?)
+            .flag("--jwt-audience", AUDIENCE)
             .flag("--policy-file", &write("policy.toml", POLICY)?)
             .flag("--api-token-file", &write("tokens", &tokens)?);
         let token_file = write("operator-token", OPERATOR_TOKEN)?;

@@ -109,7 +109,7 @@ impl Node {
     /// Tries everything in the namespaces with a prefix.
     async fn effects(&self, prefix: &str, login: &Value, room_token: Option<&Value>) -> Effects {
         let mut effects = Effects::new();
-        let auth = json!({ "token": jwt::sign(login) });
+        let auth = json!({ "token": jwt::sign_exactly(login) });
         for namespace in NAMESPACES {
             let wire = Wire::connect(self.cluster.addrs[0].client, "").await;
             let name = format!("{prefix}{namespace}");
@@ -117,7 +117,7 @@ impl Node {
                 continue;
             };
             effects.insert(format!("{namespace}: connect"));
-            let options = json!({ "token": room_token.map(jwt::sign) });
+            let options = json!({ "token": room_token.map(jwt::sign_exactly) });
             for room in ROOMS {
                 let publish = |target: Value, name: &str, bytes: usize| {
                     (

@@ -11,7 +11,7 @@ use roomcast_client::{
 };
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::jwt::{SECRET, sign};
+use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET, sign};
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -61,7 +61,7 @@ impl Node {
             spec = spec.flag(flag, path.to_str().unwrap());
         }
         Self {
-            cluster: nodes(spec).await,
+            cluster: nodes(spec.flag("--jwt-audience", AUDIENCE)).await,
             _files: files,
         }
     }
