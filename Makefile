@@ -101,7 +101,7 @@ help:
 
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT=3000; MODE=production adds tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
-	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) $(if $(filter production,$(MODE)),--strict on) --data-dir roomcast-data/$(DATA_$(MODE)) \
+	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
 		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
 example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
