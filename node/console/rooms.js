@@ -162,7 +162,7 @@ const sockets = (namespace, signal) =>
       name: "Sockets",
       hint: "Search sockets by identity or id",
       read: async (query) => {
-        const answer = await read("/v1/sockets", { namespace, ...query });
+        const answer = await read("/v1/sockets", { namespace, all: true, ...query });
         return { items: /** @type {Socket[]} */ (answer.sockets), next: answer.next };
       },
       key: ({ id }) => id,

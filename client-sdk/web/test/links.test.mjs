@@ -57,7 +57,8 @@ concurrently("a link", () => {
   it("reads a page with a deeply nested event and a binary one", async (t) => {
     const [ada, room] = [await user(t), unique()];
     const values = [range(0, 99).reduce((inner) => [inner], 1), Buffer.from("a")];
-    for (const value of values) await ada.client.publish(room, "n", value);
+    await cluster.publish(room, "n", values[0]);
+    await ada.client.publish(room, "n", values[1]);
     const { log } = record(ada.client, room, { last: 2 });
     await until(() => log.length === 2 || ada.wire.connections > 1);
     assert.deepEqual(log, values);

@@ -11,7 +11,7 @@ import { becomes, concurrently, dataOf, failsWith, follow, POLICY, range, serial
 import { AUDIENCE, startCluster } from "./support/cluster.mjs";
 import { startProxy } from "./support/proxy.mjs";
 
-const flags = ["--groups", "1", "--retention-by-namespace", "/brief=1s/1s", "--event-bytes-max", "100000"];
+const flags = ["--groups", "1", "--retention-by-namespace", "/brief=1s", "--event-bytes-max", "100000"];
 const cluster = await startCluster({ policy: POLICY, members: 3, flags });
 after(cluster.stop);
 const urls = cluster.nodes.map(({ api }) => `http://${api}`);

@@ -61,8 +61,11 @@ async function publishRandom(t, room, pick) {
   const token = cluster.token({ sub: unique("sender"), data: nested(senderDepth) });
   const socket = io(url, { forceNew: true, transports: ["websocket"], auth: { token } });
   t.after(() => socket.close());
-  const { offset } = await socket.emitWithAck("publish", room, "n", ...args, ...(isBinary ? [Buffer.from("photo")] : []));
-  assert.ok(offset);
+  const reply = await socket.emitWithAck("publish", room, "n", ...args, ...(isBinary ? [Buffer.from("photo")] : []));
+  assert.ok(reply.ok || reply.error.code === "invalid");
+  // Only the server can publish what some library cannot receive.
+  const binary = isBinary && { args: [...args, { _placeholder: true, num: 0 }], attachments: [btoa("photo")] };
+  const { offset } = reply.ok ? reply : await cluster.publish(room, "n", 0, { args, ...binary });
   return [offset, args.length < 97 && (!isBinary || Math.max(depth, senderDepth) <= 95)];
 }
 

@@ -22,7 +22,7 @@ const policy = `"plain:*" = "join ${PERMISSIONS}"
 "team:{teams}" = "join ${PERMISSIONS}"
 "order:*" = "history sender"
 `;
-const flags = ["--retention-by-namespace", "/org-long*=10m/10m,/org-brief*=2s/2s", "--retention-count", `${RETENTION_COUNT}`,
+const flags = ["--retention-by-namespace", "/org-long*=10m,/org-brief*=2s", "--retention-count", `${RETENTION_COUNT}`,
   "--resume-window", "3s"];
 
 export async function startWorld() {

@@ -17,7 +17,6 @@ export function writeReference(cluster, policy) {
   cluster.write("jwt.pub", publicKey.export({ type: "spki", format: "pem" }));
   cluster.write("policy.toml", fileOfPage("policy.toml") + policy);
   cluster.ca = cluster.issue("service");
-  cluster.issue("peer");
   return {
     flags: ["--config", cluster.write("node.toml", config.slice(config.indexOf("# Clients")))],
     audience: /^jwt_audience *= "(.*?)"/m.exec(config)[1],
