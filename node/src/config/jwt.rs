@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::Invalid;
-use super::http::{CorsOrigins, cookie};
-use super::mode::Mode;
+use super::http::cookie;
 use super::reader::Reader;
 use super::{issuers, pairs, parse};
 use crate::auth::jwt::Expected;
@@ -23,13 +22,7 @@ pub(super) const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=
     azp=https://app.acme.example";
 
 impl JwtSettings {
-    pub(crate) fn read(reader: &mut Reader, mode: Mode, cors: Option<&CorsOrigins>) -> Self {
-        let origins = match (cors, mode) {
-            (None, Mode::Development) => None,
-            (Some(CorsOrigins::Listed(origins)), _) => Some(origins.clone()),
-            // `*` applies only to requests without cookies.
-            _ => Some(Vec::new()),
-        };
+    pub(crate) fn read(reader: &mut Reader) -> Self {
         let secret_file =
             |path: &str| jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path));
         let key_file = |path: &str| check_key_file(Path::new(path)).map(|()| PathBuf::from(path));
@@ -45,7 +38,7 @@ impl JwtSettings {
                 .unwrap_or_default(),
             secret_file: reader.optional("jwt-secret-file", secret_file),
             key_file: reader.optional("jwt-key-file", key_file),
-            cookie: name.map(|name| TokenCookie { name, origins }),
+            cookie: name.map(|name| TokenCookie { name }),
             lifetime_max: reader.value("jwt-lifetime-max", lifetime_max),
         };
         config.reject_incomplete(reader);

@@ -133,7 +133,7 @@ impl NodeConfig {
             cluster_given: reader.explicit_keys(Section::Cluster),
             wire: wire_options(reader, engine.parser),
             engine,
-            jwt: JwtSettings::read(reader, mode, http.cors_origins.as_ref()),
+            jwt: JwtSettings::read(reader),
             http,
             trusted_proxies: TrustedProxies::read(reader),
             rates: RatesSection::read(reader, mode),

@@ -46,14 +46,11 @@ impl JwtSettings {
     }
 }
 
-/// A cookie that carries a token. Browsers attach it to requests from any page, so the origin must
-/// be checked.
+/// A cookie that carries a token. The client port removes it from the requests of foreign pages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TokenCookie {
     /// The cookie's name.
     pub name: String,
-    /// The other origins that may use the cookie. `None` allows all, in development mode.
-    pub origins: Option<Vec<String>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]

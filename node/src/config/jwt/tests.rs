@@ -60,31 +60,6 @@ fn an_audience_may_be_a_url_or_another_claim() {
 }
 
 #[test]
-fn cookie_origins_follow_the_cors_origins() {
-    let secrets = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(secrets.path(), "s".repeat(32)).unwrap();
-    let given = [
-        ("jwt-secret-file", secrets.path().to_str().unwrap()),
-        ("jwt-audience", "r"),
-        ("jwt-cookie", "session"),
-    ];
-    let origins = |more: &[(&'static str, &str)]| {
-        let config = check(&[&given, more].concat()).unwrap();
-        assert!(config.is_given());
-        config.cookie.unwrap().origins
-    };
-    let none = Some(Vec::new());
-    assert_eq!(origins(&[]), none);
-    assert_eq!(origins(&[("cors-origins", "*")]), none);
-    assert_eq!(origins(&[("mode", "development")]), None);
-    let listed = [
-        ("mode", "development"),
-        ("cors-origins", "https://a.example"),
-    ];
-    assert_eq!(origins(&listed), Some(vec!["https://a.example".to_owned()]));
-}
-
-#[test]
 fn tokens_are_off_until_there_is_a_key() {
     let config = check(&[]).unwrap();
     assert!(!config.is_given());

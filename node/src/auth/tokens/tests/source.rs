@@ -1,4 +1,4 @@
-//! Tests where a token may be sent, and which origins may use a cookie.
+//! Tests where a token may be sent.
 
 use http::HeaderMap;
 use http::HeaderValue;
@@ -25,17 +25,11 @@ fn handshake(query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> Handsh
     )
 }
 
-fn cookie(origins: Option<&[&str]>) -> TokenCookie {
-    let own = |all: &[&str]| all.iter().map(|one| (*one).to_owned()).collect();
-    TokenCookie {
-        name: "session".to_owned(),
-        origins: origins.map(own),
-    }
-}
-
 /// Returns the token, or the error's code and message.
 fn find_in(auth: &Value, query: &[(&str, &str)], headers: &[(&'static str, &str)]) -> String {
-    let cookie = cookie(Some(&["https://app.example"]));
+    let cookie = TokenCookie {
+        name: "session".to_owned(),
+    };
     match find_in_request(auth, &handshake(query, headers), Some(&cookie)) {
         Ok(token) => token.unwrap_or_default(),
         Err(VerifyError::Rejected { code, message }) => format!("{code}: {message}"),
