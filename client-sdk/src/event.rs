@@ -219,7 +219,7 @@ pub enum Notice {
     },
     /// The server rejected the CONNECT. As with the official clients, there is no further attempt
     /// until [`Socket::connect`](crate::Socket::connect) is called. If the payload's `data.code` is
-    /// `token_expired`, an auth provider has already been retried once.
+    /// `token_expired` or `token_revoked`, an auth provider has already been retried once.
     ConnectError {
         /// The server's reason, usually `{"message": ...}`.
         data: Value,

@@ -306,8 +306,9 @@ impl SocketCore {
         let mut state = self.lock();
         state.has_abandoned_connect = false;
         if matches!(state.phase, Phase::Connecting { .. }) {
-            let is_expired = data["data"]["code"] == "token_expired";
-            if is_expired && state.provider.is_some() && !state.has_retried_token {
+            let code = data["data"]["code"].as_str();
+            let is_stale = matches!(code, Some("token_expired" | "token_revoked"));
+            if is_stale && state.provider.is_some() && !state.has_retried_token {
                 state.has_retried_token = true;
                 state.phase = Phase::Wanted;
                 // No wake-up is needed: the task checks every socket after each message.

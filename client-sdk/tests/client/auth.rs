@@ -147,7 +147,7 @@ async fn an_expired_token_is_replaced_once_when_there_is_a_provider() {
     socket.connect();
     let mut peer = server.accept().await;
     peer.expect(r#"40{"token":"t3"}"#).await;
-    peer.send(EXPIRED).await;
+    peer.send(&EXPIRED.replace("expired", "revoked")).await;
     peer.expect(r#"40{"token":"t4"}"#).await;
     peer.send(REPLY).await;
     connected(&mut inbox).await;
