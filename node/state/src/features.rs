@@ -96,6 +96,8 @@ pub enum Feature {
     Suspensions,
     /// A retry can state its age, and is rejected if its key may have been forgotten.
     RetryAges,
+    /// A handler's idempotency keys are apart from those of the client that it emits for.
+    HandlerKeys,
     /// A session becomes recoverable only when its first connect handler has ended.
     SessionSetup,
 }
@@ -140,6 +142,7 @@ impl Feature {
             | Self::Notices
             | Self::Suspensions
             | Self::RetryAges
+            | Self::HandlerKeys
             | Self::SessionSetup => 11,
         }
     }

@@ -42,6 +42,9 @@ pub const KEY_BYTES_MAX: usize = 256;
 /// per second at a round trip of 320 ms. Part of the format.
 pub const AFTER_KEYS_MAX: usize = 64;
 
+/// Starts the stored key of a handler's emit. No ordinary key has it. Part of the format.
+pub(super) const HANDLER_MARK: char = '\0';
+
 /// A retry counts as this much older than it states, because it may take longer to reach the log
 /// than its first attempt did. Part of the format.
 const RETRY_TRANSIT_MS: u64 = 1_000;
@@ -62,7 +65,7 @@ impl GroupState {
     pub(super) fn publish(
         &mut self,
         ctx: OpContext,
-        publish: command::Publish,
+        mut publish: command::Publish,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let scope = self.check_publisher(ctx, &publish)?;
@@ -70,6 +73,7 @@ impl GroupState {
             return Err(Refusal::TooLarge);
         }
         self.check_targets(&publish)?;
+        self.mark_handler_key(&mut publish, &scope)?;
         self.check_age(&publish, &scope)?;
         self.check_order(&publish, &scope)?;
         let deletion = self.deletion_of(&publish);
@@ -225,6 +229,22 @@ impl GroupState {
             true => Ok(()),
             false => Err(Refusal::OutOfOrder),
         }
+    }
+
+    /// A handler emits in its client's scope. Without the mark, the client could use a predictable
+    /// key first, and so suppress the handler's event.
+    fn mark_handler_key(
+        &self,
+        publish: &mut command::Publish,
+        scope: &KeyScope,
+    ) -> Result<(), Refusal> {
+        let is_shared = *scope != KeyScope::Server && self.log.has(Feature::HandlerKeys);
+        match publish.key.as_mut().filter(|_| is_shared) {
+            Some(key) if publish.by_server => key.insert(0, HANDLER_MARK),
+            Some(key) if key.starts_with(HANDLER_MARK) => return Err(Refusal::Invalid),
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Rejects a retry of the server whose unknown key may have been forgotten. The server's keys

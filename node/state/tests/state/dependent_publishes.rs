@@ -1,8 +1,10 @@
 //! Tests the publishes that depend on earlier ones, and the notices of deletions.
 
+use roomcast_proto::command::op::Kind;
 use roomcast_state::{Feature, Fence, HistoryFrom, OpResult, Refusal};
 
 use crate::group::{Group, reload};
+use crate::script::operation;
 
 const OUT_OF_ORDER: OpResult = OpResult::Refused(Refusal::OutOfOrder);
 
@@ -104,6 +106,25 @@ fn a_retry_that_states_its_age_fails_if_its_key_may_be_forgotten() {
     group.ops(&[&publish("b", 0), &publish("c", 0)]);
     let results = group.ops(&[&publish("a", 5), &publish("c", 5)]);
     assert!(matches!(results[..], [EXPIRED, OpResult::Duplicate { .. }]));
+}
+
+#[test]
+fn a_client_cannot_use_up_the_key_of_its_handler() {
+    let mut group = Group::configured(Feature::HandlerKeys.level(), "");
+    group.ops(&["connect s1 / pid=p1", "publish s1#1 / to=r key=k forged"]);
+    let mut emit = operation("publish s1#1 / to=r key=k real");
+    let Some(Kind::Publish(publish)) = &mut emit.kind else {
+        panic!("{emit:?}");
+    };
+    publish.by_server = true;
+    let results = group.batch(vec![emit.clone(), emit]);
+    assert!(matches!(
+        results[..],
+        [OpResult::Done, OpResult::Duplicate { .. }]
+    ));
+    assert_eq!(group.state.events_of_key("/", "k").len(), 2);
+    let marked = group.ops(&["publish s1#1 / to=r key=\0next forged"]);
+    assert_eq!(marked, [OpResult::Refused(Refusal::Invalid)]);
 }
 
 #[test]

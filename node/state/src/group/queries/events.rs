@@ -7,6 +7,7 @@ use roomcast_types::limits;
 
 use crate::format::{wire_enum, wire_struct};
 use crate::group::GroupState;
+use crate::group::publish::HANDLER_MARK;
 use crate::group::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
 };
@@ -70,7 +71,7 @@ impl GroupState {
     pub fn events_of_key(&self, namespace: &str, key: &str) -> Vec<Position> {
         let namespace = self.namespaces.get(namespace).into_iter();
         let keys = namespace.flat_map(|namespace| namespace.keys.iter());
-        let found = keys.filter(|(name, _)| *name.key == *key);
+        let found = keys.filter(|(name, _)| name.key.trim_start_matches(HANDLER_MARK) == key);
         found.map(|(_, record)| record.first).collect()
     }
 
