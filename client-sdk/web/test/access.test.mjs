@@ -59,7 +59,7 @@ concurrently("a client", () => {
   }
 
   it("fails with namespace_closed", async (t) => {
-    const ada = await user(t, { namespace: "/closing", claims: { rooms: { a: "join" } } });
+    const ada = await user(t, { namespace: "/closing", claims: { rooms: { "/closing": { a: "join" } } } });
     const seen = await follow(ada.client, "a");
     await cluster.api("close-namespaces", { namespaces: ["/closing"] });
     await assertFailed(ada, seen, "namespace_closed");

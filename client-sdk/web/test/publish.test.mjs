@@ -96,6 +96,7 @@ concurrently("publish", () => {
     ["more binary values than a packet can have", range(0, 11).map(() => new Uint8Array(1)), "too_large"],
     ["circular data", circular, "invalid"],
     ["deeply nested data", JSON.parse("[".repeat(200) + "]".repeat(200)), "invalid"],
+    ["a false placeholder", { _placeholder: true, num: 0 }, "invalid"],
     ["a BigInt", 1n, "invalid"],
   ]) {
     it(`rejects ${name}, and stays connected`, async (t) => {
@@ -111,8 +112,7 @@ concurrently("publish", () => {
   for (const [name, data, expected = data] of [
     ["no data", undefined],
     ["null", null],
-    ["half of an emoji", "😀"[0]],
-    ["a false placeholder", { _placeholder: true, num: 0 }],
+    ["half of an emoji as a replacement character", "😀"[0], "\ufffd"],
     ["binary values", [bytes, new Uint8Array([9, 0, 255]).subarray(1), new Uint8Array(bytes).buffer], [bytes, bytes, bytes]],
     ["a date next to binary data", { bytes, date: new Date(0) }, { bytes, date: new Date(0).toJSON() }],
   ]) {

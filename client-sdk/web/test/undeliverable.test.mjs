@@ -127,13 +127,18 @@ concurrently("an event that is too large for its reader", () => {
     await becomes(() => log, [1, "gap", 2]);
   });
 
-  it("is a gap for the client if it is private", async (t) => {
-    const log = [];
-    const ada = await user(t, { socket: LIMITED, onEvent: ({ data }) => log.push(data), onGap: ({ rooms }) => log.push(rooms) });
-    const { id } = await ada.connect();
-    await fill(id, [1, LARGE, 2]);
-    await becomes(() => log, [1, [id], 2]);
-  });
+  // The node ends an ordinary session, and sends a subscriber a notice.
+  for (const [session, auth] of [["an ordinary session", {}], ["a subscriber", { subscriber: "jobs", ack: "received" }]]) {
+    it(`is a gap for the client of ${session} if it is private`, async (t) => {
+      const log = [];
+      const ada = await user(t, { auth, socket: LIMITED, onEvent: ({ data }) => log.push(data), onGap: ({ rooms }) => log.push(rooms) });
+      const { id } = await ada.connect();
+      await fill(id, [1, LARGE]);
+      await until(() => log.length > 1);
+      await fill((await ada.reaches("connected")).id, [2]);
+      await becomes(() => log, [1, [id], 2]);
+    });
+  }
 
   it("does not keep a subscription from reading the history, nor does a page that is too large", async (t) => {
     const [room, medium] = [unique(), range(0, 4).map((number) => `${number}`.repeat(40_000))];
