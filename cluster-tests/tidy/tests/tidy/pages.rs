@@ -28,7 +28,8 @@ const FOLDERS: [&str; 7] = [
 const NAMED: [&str; 3] = ["rs", "txt", "proto"];
 
 /// Names that look like those of our tests and metrics.
-const FOREIGN: [&str; 5] = [
+const FOREIGN: [&str; 6] = [
+    "__disconnect_final",
     "client_max_body_size",
     "set_socket_open_listener",
     "use_local_subchannel_pool",

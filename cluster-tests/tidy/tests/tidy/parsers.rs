@@ -42,6 +42,7 @@ const REVIEWED: &[(&str, usize)] = &[
     // At most 16 KiB of text.
     ("node/src/auth/jwt/mod.rs", 1),
     ("node/src/auth/jwt/claims.rs", 1),
+    ("node/src/auth/room_token.rs", 1),
     ("node/src/socketio/socket/mod.rs", 1),
     // The application chooses the type, or has sent the body.
     ("node/src/api/http/json/object.rs", 2),

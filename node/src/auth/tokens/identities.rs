@@ -40,7 +40,7 @@ impl IdentityPrefixes {
             }
             if claim == identity_claim && name.len() > IDENTITY_BYTES_MAX {
                 return Err(InvalidToken::invalid(format!(
-                    "its `{claim}` and its issuer's prefix have more than {IDENTITY_BYTES_MAX} bytes"
+                    "its `{claim}` and its issuer's prefix exceed {IDENTITY_BYTES_MAX} bytes"
                 )));
             }
             all.insert(claim.to_owned(), name.into());

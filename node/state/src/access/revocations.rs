@@ -9,9 +9,9 @@
 //! issue time comes from the issuer's clock. That clock may be ahead, so every session of the
 //! identity ends, and the revocation extends to the latest issue time among their tokens. Each
 //! group sees only its own sessions. The node therefore repeats the revocation with the latest time
-//! until all groups agree. A node that knows a clock to be ahead also makes tokens count as older. A
-//! token without an issue time counts as issued before the revocation. If an application has given
-//! a session another identity than its token names, a revocation of either one applies.
+//! until all groups agree. A node that knows a clock to be ahead also makes tokens count as older.
+//! A token without an issue time counts as issued before the revocation. If an application has
+//! given a session another identity than its token names, a revocation of either one applies.
 //!
 //! A restore loses the revocations that followed its backup, so it revokes all earlier tokens. That
 //! revocation has the reserved token ID [`BEFORE_RESTORE`]. Every snapshot format can thus store
