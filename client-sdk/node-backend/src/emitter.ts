@@ -141,6 +141,8 @@ export class Emitter<Events extends EventsMap = EventsMap> {
   async flush(argument?: unknown): Promise<void> {
     const { outbox, relay } = this, namespace = this.reachesNodes ? flushedNamespace(argument) : undefined;
     await Promise.all([outbox.flush(namespace), namespace === undefined ? undefined : relay?.flushUnlessOverloaded()]);
+    // `onError` is called in the next tick, and the caller may exit as soon as this resolves.
+    await new Promise((resolve) => { process.nextTick(resolve); });
   }
 
   async close(): Promise<void> {

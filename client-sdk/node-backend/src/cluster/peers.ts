@@ -56,7 +56,8 @@ export class Peers {
     });
     this.pulsing = false;
     if (!echo || Date.now() - sentAt > STALL_MS) this.stalledAt = Date.now();
-    if (Date.now() - sentAt > this.timeoutMs) this.outageEndedAt = Date.now();
+    // Without an echo, this server has had a gap of its own, which may have hidden a peer's goodbye.
+    if (echo && Date.now() - sentAt > this.timeoutMs) this.outageEndedAt = Date.now();
     for (const [uid, { seenAt }] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.vanished(uid, seenAt);
   }
 
