@@ -148,7 +148,7 @@ for (const [index, credentialsOf] of [({ auth }) => auth, ({ _pid, _lastOffset }
     nsp.to("user:ann").emit("private");
     nsp.emit("last");
     await until(() => bobGot.includes("last"));
-    assert.deepEqual(bobGot, ["joined", "last"]);
+    assert.deepEqual(bobGot.filter((name) => name !== "roomcast:session"), ["joined", "last"]);
     const [, annGot] = await signIn({ ...credentials, user: "ann" });
     await until(() => annGot.filter((name) => name === "private").length === 2);
   });
