@@ -16,12 +16,16 @@ if (process.argv[1].endsWith(".test.mjs")) after(() => latest?.stop());
 /** The two ways back to an earlier state, each with the cluster's methods that save and restore it. */
 export const ROLLBACKS = [["a restore", "backup", "restore"], ["a start from copies of disks", "copyDisks", "putCopiesBack"]];
 
-/** Starts a cluster, and stops the previous one. `tokens` is the content of an API token file. */
-export async function ownNodes(count, flags = [], tokens = undefined) {
+/** A policy that lets guests of `/chat` use one room. */
+export const CHAT_POLICY = '["/chat".guests]\n"room" = "join publish"\n';
+
+/** Starts a cluster, and stops the previous one. `tokens` and `policy` are the contents of an API token file and a policy file. */
+export async function ownNodes(count, flags = [], tokens = undefined, policy = undefined) {
   latest?.stop();
   const cluster = latest = await Cluster.create({ members: count });
   const backup = join(cluster.dir, "backup"), processes = [];
   if (tokens) flags = [...flags, "--api-token-file", cluster.write("tokens", tokens)];
+  if (policy) flags = [...flags, "--policy-file", cluster.write("policy.toml", policy)];
   if (!flags.includes("--backend-policies")) flags = [...flags, "--backend-policies", "/*=wait"];
   if (!flags.includes("--mode")) flags = [...flags, "--mode", "development"];
   cluster.command = [binary(), "serve", ...flags];

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import fc from "fast-check";
 import { server } from "./adapters.mjs";
-import { ownNodes } from "./own_nodes.mjs";
+import { CHAT_POLICY, ownNodes } from "./own_nodes.mjs";
 import { call, exchange, next, oldClient, rawSession, scatter, total } from "./wire.mjs";
 import { application, heard, until } from "./world.mjs";
 
@@ -109,12 +109,12 @@ test("heartbeats, moves and drains", LIMIT, async (t) => {
   for (const { complete } of followers.slice(0, -1)) assert.deepEqual(complete, [false, true]);
 });
 
-const SECRET = "s".repeat(40);
+const SECRET = "s1".repeat(20), AUDIENCE = "tests";
 
 /** Signs a token that was issued `age` seconds ago and is valid for an hour from then. */
 function sign(sub, age = 0) {
   const iat = Math.floor(Date.now() / 1000) - age;
-  const body = [{ alg: "HS256" }, { sub, iat, exp: iat + 3600 }].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  const body = [{ alg: "HS256" }, { sub, aud: AUDIENCE, iat, exp: iat + 3600 }].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
   return `${body}.${createHmac("sha256", SECRET).update(body).digest("base64url")}`;
 }
 
@@ -122,7 +122,7 @@ function nodeWithTokens(t, ...flags) {
   const folder = mkdtempSync(join(tmpdir(), "roomcast-test-"));
   t.after(() => rmSync(folder, { recursive: true }));
   writeFileSync(join(folder, "secret"), SECRET, { mode: 0o600 });
-  return ownNodes(1, [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--backend-policies", "/none=wait", ...flags]);
+  return ownNodes(1, [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--jwt-audience", AUDIENCE, "--backend-policies", "/none=wait", ...flags]);
 }
 
 test("tokens and options in the query", LIMIT, async (t) => {
@@ -197,7 +197,7 @@ test("a handshake without a version is Engine.IO 3", LIMIT, async () => {
 });
 
 test("the main namespace is acknowledged while nothing serves it", LIMIT, async (t) => {
-  const { nodes, clients } = await ownNodes(2, [...ALLOW, "--mode", "production", "--backend-policies", "/chat=builtin"], SECRET);
+  const { nodes, clients } = await ownNodes(2, [...ALLOW, "--mode", "production", "--backend-policies", "/chat=builtin"], `tests all ${SECRET}\n`, CHAT_POLICY);
   const moved = oldClient(t, await scatter(t, clients), { reconnection: true, reconnectionDelay: 50 });
   const early = oldClient(t, clients[0]), greetings = heard(moved, "hello");
   await until(() => early.connected && moved.connected && moved.io.engine.transport.name === "websocket");
