@@ -45,6 +45,10 @@ impl Permissions {
                 Some(binding) => binding.names(claims),
                 None => vec![section.header.as_str().to_owned()],
             };
+            // The token is in this section, so it has too many names to list.
+            if names.is_empty() && section.matches(namespace) {
+                return false;
+            }
             let is_own = |name: &str| name == namespace && !name.contains('*');
             (names.iter()).all(|name| is_own(name) || section.excludes(name, Some(claims)))
         };

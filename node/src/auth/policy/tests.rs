@@ -107,10 +107,12 @@ fn a_token_can_grant_extra_rooms_and_its_values_are_not_patterns() {
 fn a_rooms_claim_applies_in_one_namespace() {
     let (bare, named) = (json!({ "r": "join" }), json!({ "/o-a": { "r": "join" } }));
     let (one, two) = (json!("a"), json!(["a", "b"]));
+    let countless = Value::from_iter(0..=limits::GRANTED_ROOMS_MAX);
     let orgs = "['/o-{org}']\n['/staff']\nconnect.when.role = 'staff'";
     for (policy, org, rooms, namespace, is_granted, is_reported) in [
         (orgs, &one, &bare, "/o-a", true, false),
         (orgs, &two, &bare, "/o-a", false, true),
+        (orgs, &countless, &bare, "/o-7", false, true),
         (orgs, &two, &named, "/o-a", true, false),
         (orgs, &two, &named, "/o-b", false, false),
         ("['/o-{org}/*']", &one, &bare, "/o-a/x", false, true),
