@@ -7,7 +7,7 @@ use super::error::Invalid;
 pub enum Mode {
     /// Nothing is accessible unless it is explicitly allowed.
     Production,
-    /// The `pubsub` handler serves every namespace, any origin is allowed, and the demo page is on.
+    /// The `pubsub` handler serves every namespace to loopback pages, and the demo page is on.
     Development,
 }
 

@@ -1,7 +1,7 @@
 //! Exchanges and compares the nodes' profiles: host name, access settings and warnings.
 //!
-//! Profiles have their own request between nodes. `/v1/problems` needs no token by default, so it
-//! must not reveal the digests of the access settings.
+//! Profiles have their own request between nodes, so that `/v1/problems` does not reveal the
+//! digests of the access settings.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -35,7 +35,7 @@ pub(super) struct Sources {
     pub(super) diagnostics: Arc<Diagnostics>,
 }
 
-/// The routes that need no token unless the operator restricts them.
+/// The routes that describe the node. Only those in `api-open` need no token.
 pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Sources>)> {
     vec![
         ("/metrics", get(metrics)),

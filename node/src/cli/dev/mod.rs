@@ -10,7 +10,7 @@
 //! Each node is a child process, so that the user can kill it. A child exits when its pipe from
 //! this process closes, however this process ended.
 //!
-//! The nodes always listen on loopback, because their API and peer ports are unauthenticated.
+//! The nodes always listen on loopback, because their API needs no token in development mode.
 //! `--bind` applies only to the load balancer and the login server.
 
 mod balancer;
