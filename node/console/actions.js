@@ -155,7 +155,7 @@ export function revoke(identity) {
     says: [
       paragraph(
         "All sessions of this user end, in every namespace. " +
-          "The tokens that the user has now are rejected for 30 days.",
+          "The tokens that the user has now are rejected until they expire.",
       ),
       paragraph(
         "The user can reconnect with a token that has a later issue time (iat), or where no " +

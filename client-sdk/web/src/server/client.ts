@@ -127,7 +127,7 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
 
   /**
    * Invalidates all current tokens of an identity, or one token, in all namespaces, and ends their sessions. `token` is a token or
-   * its ID. The revocation lasts 30 days.
+   * its ID. The revocation outlasts those tokens.
    */
   async revoke(whose: { identity: string } | { token: string }): Promise<void> {
     checkOptions(whose);
