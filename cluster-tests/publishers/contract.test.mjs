@@ -18,11 +18,11 @@ const adapterServer = node("adapter"), managerServer = asynchronous("server");
 
 /**
  * `call` says what a call does while its namespace accepts nothing. The listeners are clients of a node, unless `listenersAt`
- * names the command of another server process. With `sendsBatches`, an overloaded node can reject only the first part of a batch.
+ * names the command of another server process.
  */
 const PUBLISHERS = {
-  "`Emitter`": { call: "queues", sendsBatches: true, makesCopies: true, command: node("emitter") },
-  "`createAdapter`": { call: "queues", sendsBatches: true, command: adapterServer, listenersAt: adapterServer },
+  "`Emitter`": { call: "queues", makesCopies: true, command: node("emitter") },
+  "`createAdapter`": { call: "queues", command: adapterServer, listenersAt: adapterServer },
   "`ServerClient`": { call: "fails", command: node("client") },
   "`Publisher`": { call: "fails", command: blocking("publisher") },
   "`AsyncPublisher`": { call: "fails", command: asynchronous("publisher") },

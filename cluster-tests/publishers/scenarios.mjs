@@ -54,9 +54,8 @@ export async function recovers(application, { call }) {
     const isKnown = (event) => event.namespace === namespace && !(hasFailed(event) && event.error === "unknown_outcome");
     const arrived = application.arrived.filter(isKnown);
     const expected = [...application.events.values()].filter((event) => isKnown(event) && !hasFailed(event));
-    const names = (events) => events.map(({ name }) => name), ordered = (events) => events.filter(({ mayMove }) => !mayMove);
-    assert.deepEqual(names(arrived).sort(), names(expected).sort());
-    assert.deepEqual(names(ordered(arrived)), names(ordered(expected)));
+    const names = (events) => events.map(({ name }) => name);
+    assert.deepEqual(names(arrived), names(expected));
   }
   assert.equal(new Set(application.arrived).size, application.arrived.length, "an event has arrived twice");
 }
@@ -73,9 +72,8 @@ export const SCENARIOS = {
 
   "The cluster is overloaded": {
     around: (it, action) => whileOverloaded(it, BUSY, action),
-    async during(application, { sendsBatches }) {
+    async during(application) {
       const burst = repeat(BURST_EVENTS, () => application.emit(BUSY, BURST_EVENT_BYTES));
-      for (const event of burst) event.mayMove = sendsBatches;
       const end = Date.now() + OVERLOAD_MS;
       await delivers(application, QUIET);
       // Events that are already committed can still be on their way, so a wait does not always include the whole burst.
