@@ -57,7 +57,7 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
         match random(0..10) {
             _ if run.clients.are_idle() => {}
             0..4 if !is_full => backend.publish().await?,
-            4 if !is_full => backend.delete().await?,
+            4 if !is_full && backend.can_moderate() => backend.delete().await?,
             5 if backend.needs_ballast() => backend.publish_ballast().await?,
             6 if !is_full && backend.can_moderate() => backend.moderate().await?,
             _ => backend.read().await.unwrap_or_default(),
@@ -106,8 +106,8 @@ impl Backend {
 
     async fn delete(&mut self) -> Option<()> {
         let number = self.some_event();
-        let event = &mut self.model.events[number];
-        event.is_deleted = true;
+        self.model.delete(number);
+        let event = &self.model.events[number];
         let body = json!({ "namespace": NAMESPACE, "offset": event.offset });
         let response = api::write(self.run, "/v1/delete-event", body).await?;
         tracing::debug!(target: "clients", "the backend deletes event {number}: {response}");

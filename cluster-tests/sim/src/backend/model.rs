@@ -115,17 +115,39 @@ pub(super) enum Query {
 #[derive(Debug)]
 pub(super) struct Page {
     pub(super) texts: Vec<String>,
+    /// Whether the page also had notices of deletions.
+    pub(super) has_notices: bool,
     pub(super) is_complete: bool,
     pub(super) has_more: bool,
+}
+
+/// The notice of a deletion. The settings retain it like a deleted event.
+struct Notice {
+    rooms: Vec<Room>,
+    sent_at: Duration,
+    /// The number of the event that follows it in the log.
+    next: usize,
 }
 
 /// All events of the namespace, in the order of the log.
 #[derive(Default)]
 pub(super) struct Model {
     pub(super) events: Vec<Event>,
+    notices: Vec<Notice>,
 }
 
 impl Model {
+    /// Notes that the backend is about to request a deletion.
+    pub(super) fn delete(&mut self, number: usize) {
+        if !std::mem::replace(&mut self.events[number].is_deleted, true) {
+            self.notices.push(Notice {
+                rooms: self.events[number].rooms.clone(),
+                sent_at: clock::fastest(),
+                next: self.events.len(),
+            });
+        }
+    }
+
     fn of_room(&self, room: Room, numbers: Range<usize>) -> impl DoubleEndedIterator<Item = usize> {
         numbers.filter(move |number| self.events[*number].rooms.contains(&room))
     }
@@ -133,17 +155,32 @@ impl Model {
     /// Whether the settings forbid that an event has been dropped by now.
     pub(super) fn must_retain(&self, number: usize) -> bool {
         let event = &self.events[number];
-        let age = clock::age_max(event.sent_at);
+        self.is_covered(&event.rooms, event.sent_at, event.is_deleted, number + 1)
+    }
+
+    /// Whether a room can have dropped a notice that precedes the event `start` or a later one.
+    fn may_lack_notice(&self, room: Room, start: usize, may_hide: bool) -> bool {
+        let must_list = |it: &Notice| match may_hide {
+            true => clock::age_max(it.sent_at) < RETENTION_MIN,
+            false => self.is_covered(&it.rooms, it.sent_at, true, it.next),
+        };
+        let is_due = |it: &Notice| it.next >= start && it.rooms.contains(&room);
+        self.notices.iter().any(|it| is_due(it) && !must_list(it))
+    }
+
+    /// `next` is the number of the first later event.
+    fn is_covered(&self, rooms: &[Room], sent_at: Duration, is_deleted: bool, next: usize) -> bool {
+        let age = clock::age_max(sent_at);
         let covers = |room: &Room| {
             let is_young = match room.seconds {
                 Some(seconds) => age.as_secs() < seconds,
-                None => room.last.is_some() && !event.is_deleted,
+                None => room.last.is_some() && !is_deleted,
             };
             // A deleted event may have displaced this one before its deletion.
-            let mut later = self.of_room(*room, number + 1..self.events.len());
+            let mut later = self.of_room(*room, next..self.events.len());
             is_young && room.last.is_none_or(|last| later.nth(last - 1).is_none())
         };
-        age < RETENTION_MIN || event.rooms.iter().any(covers)
+        age < RETENTION_MIN || rooms.iter().any(covers)
     }
 
     /// Checks a page from a node that has applied all publishes and deletions. With `may_hide`,
@@ -169,7 +206,7 @@ impl Model {
         let mut readable = Vec::from_iter(self.of_room(room, range.clone()));
         readable.retain(|number| !self.events[*number].is_deleted);
         let listed = self.identify(page, &readable)?;
-        if listed.len() > count || page.has_more && listed.is_empty() {
+        if listed.len() > count || page.has_more && listed.is_empty() && !page.has_notices {
             return Err(format!("the page {listed:?} has the wrong size"));
         }
         // An event that expires during the read ends the page early.
@@ -194,7 +231,7 @@ impl Model {
                 return Err(format!("{listed:?} lacks {what}, but is complete"));
             }
         }
-        if !page.is_complete {
+        if !page.is_complete && !self.may_lack_notice(room, start, may_hide) {
             self.of_room(room, start..total)
                 .find(|it| !listed.contains(it) && !must_list(*it))
                 .ok_or_else(|| format!("{listed:?} has a gap, but no event can have expired"))?;

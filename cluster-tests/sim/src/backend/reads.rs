@@ -10,6 +10,7 @@ use crate::run::Run;
 
 /// The room and the name of the event that shows where a replay ends.
 const END: &str = "end";
+const NOTICE: &str = "roomcast:deleted";
 
 fn text(argument: &Value) -> String {
     argument.as_str().unwrap_or_default().to_owned()
@@ -38,8 +39,13 @@ pub(super) async fn history(
     };
     let page = api::get(node, &path).await?;
     let events = page["events"].as_array().into_iter().flatten();
+    // A notice in any other page stays among the texts, where the model rejects it.
+    let may_have_notices = matches!(query, Query::All | Query::After(_));
+    let is_notice = |event: &&Value| may_have_notices && event["event"] == NOTICE;
+    let (notices, events): (Vec<&Value>, Vec<&Value>) = events.partition(is_notice);
     Ok(Page {
-        texts: events.map(|event| text(&event["args"][0])).collect(),
+        texts: events.iter().map(|event| text(&event["args"][0])).collect(),
+        has_notices: !notices.is_empty(),
         is_complete: page["complete"] == true,
         has_more: page["more"] == true,
     })
@@ -58,15 +64,20 @@ pub(super) async fn replay(
     // An end from an abandoned session that arrives after this response also follows the replay.
     let ack = socket.call("join", &[json!(room.name), options]).await?;
     socket.emit(None, "publish", &[json!({ "rooms": [END] }), json!(END)]);
-    let mut texts = Vec::new();
+    let (mut texts, mut has_notices) = (Vec::new(), false);
     while let event = socket.next('2').await?.data
         && event[0] != END
     {
-        texts.push(text(&event[1]));
+        if event[0] == NOTICE {
+            has_notices = true;
+        } else {
+            texts.push(text(&event[1]));
+        }
     }
     socket.leave().await;
     Ok(Page {
         texts,
+        has_notices,
         is_complete: ack["complete"] == true,
         has_more: false,
     })
