@@ -18,9 +18,10 @@ use roomcast_platform::metrics;
 use roomcast_proto::api::{Connected, done, from_backend, to_backend};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::acks::DeferredAcks;
-use super::call::{CallError, call_backend};
+use super::call::{CallError, DeferredAck, call_deferrable};
 use super::channels::{self, OpenChannel};
 use super::convert;
 use super::executor::Executor;
@@ -96,6 +97,8 @@ pub(super) struct BindingState {
     pub(super) notified: bool,
     /// The socket's disconnect has been reported, or need not be.
     pub(super) ended: bool,
+    /// Waits for the end of a connect handler that has outlasted its call.
+    setup: Option<AbortOnDropHandle<()>>,
 }
 
 impl BindingState {
@@ -158,6 +161,7 @@ impl LockedSocket<'_> {
             let binding = hub.registry.for_socket(namespace, id, by.as_ref());
             let binding = binding.ok_or(BindError::NotServed)?;
             last = Some(Arc::clone(&binding.backend));
+            abandon_setup_if_reassigned(socket, &binding, by.as_ref());
             let mut connected = connected(hub, socket, &binding, by, known);
             // Dropping the old guard later would remove the new entry, which can have the same key.
             self.state.channel = None;
@@ -166,8 +170,9 @@ impl LockedSocket<'_> {
             let connected = to_backend::Message::Connected(connected);
             let executor = Executor::for_socket(hub, socket.clone(), &binding.backend);
             // Boxed, so that it does not enlarge the future of every event.
-            match Box::pin(call_backend(hub, &binding.backend, connected, &executor)).await {
-                Ok(from_backend::Message::Done(done)) => match done.outcome {
+            let call = call_deferrable(hub, &binding.backend, connected, &executor, None);
+            match Box::pin(call).await {
+                Ok((from_backend::Message::Done(done), late)) => match done.outcome {
                     Some(done::Outcome::Error(error)) => {
                         let (socket_id, code) = (socket.id(), error.code);
                         tracing::debug!(socket_id, code, "a backend rejected a connected socket");
@@ -175,7 +180,6 @@ impl LockedSocket<'_> {
                         socket.disconnect(false);
                     }
                     Some(done::Outcome::Reconnect(_)) if channel.is_some() => {
-                        socket.complete_setup();
                         edge::spawn(socket.clone().reconnect_when_idle());
                     }
                     Some(done::Outcome::Reconnect(_)) => {
@@ -187,6 +191,7 @@ impl LockedSocket<'_> {
                         continue;
                     }
                     Some(done::Outcome::Unread(_)) => {}
+                    Some(done::Outcome::Later(_)) => self.complete_setup_after(late),
                     _ => socket.complete_setup(),
                 },
                 // The backend received `Connected`, but its handler may not have ended.
@@ -209,6 +214,17 @@ impl LockedSocket<'_> {
             self.state.notified = true;
             return Ok(binding);
         }
+    }
+
+    /// Makes a new session recoverable when its backend sends the `LateAnswer` of `Connected`.
+    fn complete_setup_after(&mut self, late: DeferredAck) {
+        let socket = self.tracked.socket.clone();
+        let waiting = tokio::spawn(async move {
+            if late.response().await.is_ok() {
+                socket.complete_setup();
+            }
+        });
+        self.state.setup = Some(AbortOnDropHandle::new(waiting));
     }
 
     /// Keeps the backend of a connection that moved from another node. That backend knows the
@@ -342,6 +358,14 @@ async fn wait_for_return(hub: &Hub, backend: &Backend, namespace: &str) {
 pub(super) async fn wait_until_gone(hub: &Hub, binding: &Binding) -> bool {
     let gone = binding.backend.gone().cancelled();
     timeout(hub.config.call_timeout, gone).await.is_ok()
+}
+
+/// Only the process that began a session's setup can complete it. Another one rebuilds its own
+/// state, and may assume that the session is in its rooms.
+fn abandon_setup_if_reassigned(socket: &Socket, binding: &Binding, by: Option<&ServedBy>) {
+    if by.is_some_and(|by| by.admitted.is_none() && *by.backend != *binding.backend.key) {
+        socket.abandon_setup();
+    }
 }
 
 /// Builds the `Connected` message for a socket.

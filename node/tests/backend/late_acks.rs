@@ -2,7 +2,7 @@
 
 use roomcast_proto::api::{done, result};
 
-use crate::mock::{MockBackend, emit};
+use crate::mock::{MockBackend, emit, join};
 use crate::node::Node;
 
 fn later() -> Option<done::Outcome> {
@@ -30,6 +30,38 @@ async fn a_late_or_missing_ack_does_not_block_later_events() {
     client.send("41/a,").await;
     program.answer_late(never, "[1]", "").await;
     program.is_silent().await;
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_session_whose_setup_continues_is_recoverable_only_after_the_late_answer() {
+    let node = Node::start().await;
+    let mut program = node.program(&["/a"]).await;
+    let (mut auth, mut clients) = (serde_json::json!({ "recovery": true }), Vec::new());
+    // Each connection stays open, as it does if its node has not noticed a break.
+    for (is_recovered, ends_setup) in [(false, false), (false, true), (true, false)] {
+        let mut client = node.client().await;
+        client.send(&format!("40/a,{auth}")).await;
+        let (call, _) = program.admit().await;
+        program.accept(call, "ann").await;
+        let (setup, connected) = program.connected().await;
+        assert_eq!(connected.recovered, is_recovered);
+        program.done(setup, later()).await;
+        let reply = client.next_but_pings().await;
+        let reply: serde_json::Value = serde_json::from_str(&reply["40/a,".len()..]).unwrap();
+        auth["pid"] = reply["pid"].clone();
+        if ends_setup {
+            program.answer_late(setup, "[]", "").await;
+            // The end of the setup is in the log before this event's join.
+            client.send(r#"42/a,1["e"]"#).await;
+            let (call, _) = program.event().await;
+            program.operate(call, 1, join("room")).await;
+            program.result().await;
+            program.answer(call, "[]").await;
+            assert_eq!(client.next_but_pings().await, "43/a,1[]");
+        }
+        clients.push(client);
+    }
     node.end().await;
 }
 

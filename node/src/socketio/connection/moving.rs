@@ -185,6 +185,9 @@ impl Connecting {
                 admitted: None,
             });
         }
+        if socket.awaits_setup {
+            self.slot.continue_setup();
+        }
         let (attached, group) = self.resume_moved(socket).await;
         let attached = match attached {
             Attached::Socket { socket, recovered } => Some((socket, group, recovered)),
@@ -282,6 +285,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         channel: local.channel(),
         meta: local.meta.as_ref().map(|access| access.by_policy()),
         has_policy: local.announces_removals_as_left(),
+        awaits_setup: socket.awaits_setup(),
     }
 }
 

@@ -123,7 +123,7 @@ enum Setup {
     Running,
     /// It ends with [`Socket::complete_setup`].
     Deferred,
-    /// It has ended, or the log does not wait for it.
+    /// It has ended, it will never end, or the log does not wait for it.
     Complete,
 }
 
@@ -275,6 +275,11 @@ impl Slot {
         self.inner.lock().setup = Setup::Running;
     }
 
+    /// Notes that the socket has moved here while a backend still runs its first connect handler.
+    pub(super) fn continue_setup(&self) {
+        self.inner.lock().setup = Setup::Deferred;
+    }
+
     /// Handles or queues an event. Waits while the queue or the user's share of operations is full,
     /// which stops reading from the client.
     pub(crate) async fn dispatch(self: &Arc<Self>, incoming: HandlerInput, account: &Account) {
@@ -410,6 +415,19 @@ impl Socket {
         let mut inner = slot.inner.lock();
         if inner.setup == Setup::Running {
             inner.setup = Setup::Deferred;
+        }
+    }
+
+    /// Whether the session's first connect handler may still end.
+    pub(super) fn awaits_setup(&self) -> bool {
+        let slot = self.slot.upgrade();
+        slot.is_some_and(|slot| slot.inner.lock().setup != Setup::Complete)
+    }
+
+    /// Leaves a session unrecoverable if its first connect handler has not ended yet.
+    pub(crate) fn abandon_setup(&self) {
+        if let Some(slot) = self.slot.upgrade() {
+            slot.inner.lock().setup = Setup::Complete;
         }
     }
 
