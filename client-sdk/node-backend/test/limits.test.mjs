@@ -5,7 +5,8 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import { Server } from "socket.io";
 import { Emitter, useRoomcast } from "../dist/esm/index.js";
-import { application, client, heard, nodes, stranger, until } from "./world.mjs";
+import { visitor } from "./adapters.mjs";
+import { application, client, heard, nodes, ports, program, stranger, until } from "./world.mjs";
 
 /** The tests share a namespace, so a client must not return to the next one. */
 const ONCE = { reconnection: false };
@@ -86,6 +87,52 @@ test("socket.rooms follows the changes of other services", async (t) => {
   emitter.socketsLeave("old");
   await emitter.close();
   await until(() => [...rooms].join() === `${id},new`);
+});
+
+/** A client that starts with long-polling at one node, and upgrades at another. */
+const MOVING = { transports: ["polling", "websocket"], reconnection: false, transportOptions: { websocket: { port: new URL(ports[1]).port } } };
+
+for (const [kind, wrap, moves] of [
+  ["an async function", (handler) => handler], ["a function that returns a promise", (handler) => (socket) => handler(socket)],
+  ["with an upgrade at another node", (handler) => handler, true],
+]) {
+  test(`a session is recoverable only after its connection handler has ended (${kind})`, async (t) => {
+    const lookups = [];
+    const io = await application(t, (io) => io.on("connection", wrap(async (socket) => {
+      socket.on("recovered?", (ack) => ack(socket.recovered));
+      if (!socket.recovered) socket.join(await new Promise((resolve) => lookups.push(resolve)));
+    })), {}, { connectionStateRecovery: {} });
+    const enter = async (auth = {}) => {
+      if (!moves) return client(t, "/", { ...ONCE, auth });
+      const socket = await visitor(t, new URL(ports[0]), "/", { ...MOVING, auth });
+      await until(() => socket.io.engine.transport.name === "websocket");
+      return socket;
+    };
+    const resume = async (earlier) => {
+      earlier.io.engine.close();
+      await until(() => !io.sockets.sockets.size);
+      return enter({ pid: earlier._pid });
+    };
+    const first = await enter();
+    assert.equal(await first.emitWithAck("recovered?"), false, "the handler delays neither CONNECT nor events");
+    const second = await resume(first);
+    assert.equal(await second.emitWithAck("recovered?"), false);
+    const { conn } = io.sockets.sockets.get(second.id);
+    for (const resolve of lookups) resolve("room");
+    await conn.setup;
+    await second.emitWithAck("recovered?");
+    await io.fetchSockets();
+    assert.equal(await (await resume(second)).emitWithAck("recovered?"), true);
+    assert.equal((await io.in("room").fetchSockets()).length, 1);
+  });
+}
+
+test("a session whose process has died during its connection handler is not recovered", async (t) => {
+  const killed = await program(t, "unfinished.mjs"), socket = await client(t, "/unfinished"), recovered = [];
+  killed.kill("SIGKILL");
+  await application(t, (io) => io.of("/unfinished").on("connection", (own) => recovered.push(own.recovered)), {}, { connectionStateRecovery: {} });
+  await until(() => recovered.length && socket.connected);
+  assert.deepEqual(recovered, [false]);
 });
 
 test("of two clients that join at once, one is the first", async (t) => {

@@ -14,6 +14,7 @@ import { Handshakes } from "./handshakes.js";
 import type { Call, Link } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
 import { ENDED, Processes } from "./processes.js";
+import { handleConnected } from "./setup.js";
 import { endReleased, shutDown, SHUTTING_DOWN } from "./shutdown.js";
 import { Startup } from "./startup.js";
 import { Uplink } from "./uplink.js";
@@ -169,7 +170,7 @@ export class Application {
     if (!this.startup.hasStarted && (admit ?? connected)) this.calledEarly.add(call.link);
     if (event) this.event(call, event);
     else if (admit) this.admissions.admit(call, admit);
-    else if (connected) void this.admissions.connected(call, connected).then((done) => { call.reply({ done: { ...done, call: call.number } }); });
+    else if (connected) void handleConnected(this, call, connected);
     else if (backendEvent) this.processes.receive(call, backendEvent);
     else {
       call.reply({ done: { call: call.number } });

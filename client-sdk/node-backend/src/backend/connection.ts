@@ -57,6 +57,8 @@ export class Connection extends EventEmitter {
   decide: ((decision: Decision) => void) | undefined;
   /** Runs the `connection` handlers, after the middlewares have admitted the client. */
   pass: (() => void) | undefined;
+  /** Pending while a new session's `connection` handlers can still join rooms. */
+  setup: Promise<void> | undefined;
   /** Absent at protocol level 1. */
   channel: Channel | undefined;
   /** The value of `Connected.connection`. */

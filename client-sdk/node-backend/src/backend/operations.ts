@@ -112,6 +112,11 @@ export class Operations {
     return exceedsShare(this.lanes.get(namespace)?.pending.size ?? 0, this.size, PENDING_MAX);
   }
 
+  /** Whether a namespace's operations wait for a retry. */
+  isHeld(namespace: string): boolean {
+    return this.lanes.get(namespace)?.isHeld ?? false;
+  }
+
   submit(operation: Operation, mode: Mode, settle?: (result: Result) => void): void {
     const number = operation.number = ++this.last, { namespace = NO_NAMESPACE } = operation;
     let lane = this.lanes.get(namespace);
