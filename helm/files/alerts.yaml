@@ -306,7 +306,7 @@ groups:
           severity: warning
         annotations:
           summary: "TLS handshakes on the peer port are failing, from another node or an unknown host: {{ $labels.reason }}"
-          description: "compare the peer certificates of the nodes; see docs/guides/networking.md#peer-port"
+          description: "give all nodes the same secret; the server log names the caller and the cause; see docs/guides/networking.md#peer-port"
           manual: "guides/networking.md#peer-port"
       - alert: RoomcastSplitUnfinished
         expr: "max by (cluster, namespace, job) (roomcast_split_unfinished > 0)"
