@@ -451,18 +451,20 @@ async fn an_error_page_admits_no_client_and_reaches_no_client() {
     let error = |status| Turn::Answer(status, json!({ "error": "secret" }));
     let redirect = Turn::Answer(StatusCode::FOUND, json!({}));
     let undecided = ["", "OK", "null"].map(Turn::Say);
-    stage.application.turns("connect", undecided);
-    let turns = [page.clone(), redirect, error(StatusCode::FORBIDDEN)];
-    stage.application.turns("connect", turns);
-    let (_client, _socket, mut inbox) = stage.come(json!({}));
-    let rejection = loop {
-        match notice(&mut inbox).await {
-            Notice::Connected(_) => panic!("the client was admitted"),
-            Notice::ConnectError { data } => break data,
-            _ => {}
-        }
-    };
-    assert_eq!(rejection, json!({ "message": "forbidden" }));
+    // Each failure gets a new client, because a client's delay grows with each attempt.
+    for failure in undecided.into_iter().chain([page.clone(), redirect]) {
+        let turns = [failure, error(StatusCode::FORBIDDEN)];
+        stage.application.turns("connect", turns);
+        let (_client, _socket, mut inbox) = stage.come(json!({}));
+        let rejection = loop {
+            match notice(&mut inbox).await {
+                Notice::Connected(_) => panic!("the client was admitted"),
+                Notice::ConnectError { data } => break data,
+                _ => {}
+            }
+        };
+        assert_eq!(rejection, json!({ "message": "forbidden" }));
+    }
     let (_client, socket, mut inbox) = stage.come(json!({}));
     connected(&mut inbox).await;
     for turn in [page, error(StatusCode::OK), error(StatusCode::BAD_REQUEST)] {
