@@ -172,7 +172,8 @@ fn a_join_reports_hidden_events_as_a_gap_and_replays_them_once_they_are_restored
 
 #[test]
 fn a_shorter_retention_does_not_keep_acknowledged_events_for_the_former_maximum() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=9000000");
+    let settings = "retention_ms=9000000 retention_min_ms=120000";
+    let mut group = Group::configured(FEATURE_LEVEL, settings);
     group.ops(&["connect s1 pid=p1 /", "publish server / x"]);
     let ack = format!("ack s1#1 7:{}.1", group.index);
     settle(&mut group, "configure retention_ms=1000 grace_ms=9000000");

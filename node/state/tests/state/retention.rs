@@ -118,7 +118,8 @@ fn a_flood_of_small_rooms_displaces_no_event_that_a_rule_retains() {
 
 #[test]
 fn a_join_still_gets_a_last_value_that_is_displaced_at_once() {
-    let mut group = Group::configured(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+    let settings = "room_rules=/:gauge:0:1 retention_min_ms=120000";
+    let mut group = Group::configured(FEATURE_LEVEL, settings);
     group.ops(&["publish server / to=gauge x"]);
     group.line("tick +600000");
     let join = ["connect s1 pid=p1 /", "join s1#1 gauge last=1"];
