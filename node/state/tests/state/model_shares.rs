@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use roomcast_types::ids::Position;
+
 use crate::model::Model;
 use crate::steps::NAMESPACES;
 
@@ -72,6 +74,13 @@ impl Model {
                 }
             }
         }
+    }
+
+    /// In a full namespace, a deleted event makes room for its notice.
+    pub(crate) fn evict_at(&mut self, position: Position) {
+        let event = self.events.iter_mut().find(|it| it.position == position);
+        event.expect("it was published").beyond = true;
+        self.judge();
     }
 
     fn event_to_evict(&mut self, namespace: &str) -> Option<usize> {

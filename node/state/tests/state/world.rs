@@ -431,6 +431,7 @@ impl World {
         let suspended = self.model.suspended.remove(&incarnation);
         let (ops, waiting) = suspended.map_or((ops, None), |(ops, number)| (ops, Some(number)));
         let bytes = script::batch(incarnation, last + 1, ops.clone());
+        let before = self.state.clone();
         let effects = self.apply(elapsed_ms, Some(Body::Batch(bytes.clone())));
         let is_suspended = effects
             .iter()
@@ -450,13 +451,8 @@ impl World {
             // The model counts no bytes. It checks that rejected growth changes nothing, and that
             // one budget does not reject the growth of the other.
             if result == Some((number, at, OpResult::Refused(Refusal::Overloaded))) {
-                let limit = self.state.memory_limit().expect("a limit");
-                let is_scarce = limit.other_bytes > limit.capacity / 2;
-                let is_of_sessions = limit.other_session_bytes > 0;
-                assert!(
-                    is_scarce && grows_sessions(op) == Some(is_of_sessions),
-                    "{op:?}"
-                );
+                self.check_scarcity(op);
+                assert_eq!(deleted_by(op), None, "a deletion needs no memory");
                 let otherwise = self.model.clone().operate(incarnation, at, op);
                 assert!(!matches!(otherwise, OpResult::Duplicate { .. }), "{op:?}");
                 continue;
@@ -474,6 +470,12 @@ impl World {
                     .insert(incarnation, (ops.clone(), number));
                 return assert_eq!((result, is_suspended), (None, true));
             }
+            if let Some(deleted) = deleted_by(op).filter(|_| expected == OpResult::Done)
+                && self.was_full(&before, (incarnation, last + 1), &ops[..=number as usize])
+            {
+                self.check_scarcity(op);
+                self.model.evict_at(deleted);
+            }
             assert_eq!(result, Some((number, at, expected)), "{op:?}");
         }
         assert_eq!((results.next(), is_suspended), (None, false));
@@ -482,6 +484,39 @@ impl World {
             .producers
             .entry(incarnation)
             .and_modify(|producer| producer.1 = last + 1);
+    }
+
+    /// Checks that the budget in which an operation grows is scarce.
+    fn check_scarcity(&self, op: &command::Op) {
+        let limit = self.state.memory_limit().expect("a limit");
+        let is_scarce = limit.other_bytes > limit.capacity / 2;
+        let is_of_sessions = limit.other_session_bytes > 0;
+        assert!(
+            is_scarce && grows_sessions(op) == Some(is_of_sessions),
+            "{op:?}"
+        );
+    }
+
+    /// Whether there was no memory for the notice that ends `ops`. The model counts no bytes, so
+    /// this repeats the last entry on a copy, with an ordinary event instead of the notice.
+    fn was_full(&self, before: &GroupState, batch: (u64, u64), ops: &[command::Op]) -> bool {
+        let (mut state, mut ops, last) = (before.clone(), ops.to_vec(), ops.len() - 1);
+        if let Some(command::op::Kind::Publish(notice)) = &mut ops[last].kind {
+            notice.deletes = None;
+        }
+        let entry = self.entries.last().expect("an entry").clone();
+        let mut entry = command::Command::decode(entry).expect("a command");
+        entry.body = Some(Body::Batch(script::batch(batch.0, batch.1, ops)));
+        let bytes: Bytes = entry.encode_to_vec().into();
+        let applied = state.apply_entry(self.index, &bytes);
+        let is_rejection = |effect: &Effect| match effect {
+            Effect::Op { op, result, .. } => {
+                *op as usize == last && *result == OpResult::Refused(Refusal::Overloaded)
+            }
+            _ => false,
+        };
+        let effects = applied.expect("a known command").effects;
+        effects.iter().any(is_rejection)
     }
 }
 
@@ -525,4 +560,12 @@ fn grows_sessions(op: &command::Op) -> Option<bool> {
         Publish(_) => Some(false),
         _ => None,
     }
+}
+
+/// Returns the event that an operation deletes with a notice.
+fn deleted_by(op: &command::Op) -> Option<Position> {
+    let command::op::Kind::Publish(publish) = op.kind.as_ref()? else {
+        return None;
+    };
+    publish.deletes.map(|at| Position::new(at.index, at.op))
 }
