@@ -106,6 +106,7 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("upgraded from level 4", Call),
     ("upgraded from level 8", Call),
     ("upgraded from level 9", Call),
+    ("upgraded from level 10", Call),
     ("setting changed", Log("a cluster setting has changed")),
     ("socket fell behind", Metric("roomcast_sockets_fell_behind_total")),
     ("resume failed: events dropped", Metric("roomcast_resumes_total{result=\"dropped\"")),
