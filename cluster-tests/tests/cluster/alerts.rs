@@ -86,7 +86,10 @@ async fn an_unreachable_webhook_is_critical_and_errors_for_one_stranger_are_not(
     // A panic closes the connection without a response, as an exception does in many servers.
     let crash_on_event = async |body: String| {
         assert!(!body.contains("poison"), "the application has crashed");
-        "{}"
+        match body.contains(r#""type":"connect""#) {
+            true => r#"{"accept":true}"#,
+            false => "{}",
+        }
     };
     let application = axum::Router::new()
         .route("/throws", post(StatusCode::INTERNAL_SERVER_ERROR))
