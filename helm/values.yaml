@@ -153,7 +153,7 @@ gateway:
 # (docs/reference/configuration.md). Helm merges this map, and null removes a setting or a rule.
 # With --reuse-values, Helm can ignore null; use an empty string instead. These settings override
 # extraEnvFrom and a configuration file.
-#   feature_level_max: 9      # keeps a rollback possible; see "Upgrading" in README.md
+#   feature_level_max: 11     # keeps a rollback possible; see "Upgrading" in README.md
 #   retention_count: 2000000
 #   retention_by_room:
 #     "/#inbox:*": 7d
