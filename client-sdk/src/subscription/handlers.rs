@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 
 use crate::subscription::{Gap, Message, Subscription, SubscriptionError};
 
-/// The result of a handler. An error stops [`Handlers::run`].
+/// The result of a handler. An error stops [`Handlers::run`], or is a gap for a client's event.
 pub type HandlerResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 type Call<'a> = BoxFuture<'a, HandlerResult>;
@@ -22,13 +22,15 @@ type Fallback<'a> = Box<dyn FnMut(Message) -> Call<'a> + Send + 'a>;
 /// ```no_run
 /// # use roomcast_client::{Handlers, Subscription, SubscriptionError};
 /// # async fn example(subscription: Subscription) -> Result<(), SubscriptionError> {
-/// Handlers::new(|gap| async move { Err(gap.into()) })
-///     .on("moved", |(x, y): (f64, f64), _message| async move {
-///         println!("now at {x}, {y}");
-///         Ok(())
-///     })
-///     .run(subscription)
-///     .await
+/// let handlers = Handlers::new(|gap| async move {
+///     println!("reloading, because {gap}");
+///     Ok(())
+/// });
+/// let handlers = handlers.on("moved", |(x, y): (f64, f64), _message| async move {
+///     println!("now at {x}, {y}");
+///     Ok(())
+/// });
+/// handlers.run(subscription).await
 /// # }
 /// ```
 #[must_use]
@@ -88,6 +90,9 @@ impl<'a> Handlers<'a> {
 
     /// Handles events until the client is closed.
     ///
+    /// If a handler fails on a client's event, the error is logged and the event becomes a [`Gap`],
+    /// so that no user can block a room. It counts as handled if the gap's handler succeeds.
+    ///
     /// # Errors
     /// Any error of the subscription except a gap, or a handler's error. The item of a failed
     /// handler is not saved as handled, so it is delivered again after a restart.
@@ -102,6 +107,7 @@ impl<'a> Handlers<'a> {
                 }
                 Err(error) => return Err(error),
             };
+            let is_from_client = message.meta.as_ref().is_some_and(|it| !it.is_from_server());
             let handler = self.by_name.get_mut(&message.name);
             let has_handler = handler.is_some();
             let accepted = match handler {
@@ -112,19 +118,31 @@ impl<'a> Handlers<'a> {
                 (Ok(call), _) => call.await,
                 (Err(message), Some(fallback)) => fallback(*message).await,
                 (Err(_), None) if has_handler => {
-                    let gap = Gap {
-                        reason: "unexpected_arguments".to_owned(),
-                        rooms_complete: false,
-                    };
-                    let result = (self.on_gap)(gap).await;
+                    let result = (self.on_gap)(skipped("unexpected_arguments")).await;
                     subscription.commit().await?;
-                    result
+                    result.map_err(SubscriptionError::Handler)?;
+                    continue;
                 }
                 (Err(_), None) => Ok(()),
+            };
+            let result = match result {
+                Err(error) if is_from_client => {
+                    tracing::warn!(%error, "a handler failed on a client's event");
+                    (self.on_gap)(skipped("handler_failed")).await
+                }
+                result => result,
             };
             result.map_err(SubscriptionError::Handler)?;
         }
         Ok(())
+    }
+}
+
+/// The gap that stands for one event.
+fn skipped(reason: &str) -> Gap {
+    Gap {
+        reason: reason.to_owned(),
+        rooms_complete: false,
     }
 }
 

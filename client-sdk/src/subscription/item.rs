@@ -50,7 +50,8 @@ pub struct Gap {
     /// removed the socket from one of them or a room token was not renewed in time. It is
     /// `other_identity` if a provider has returned another user, and `undeliverable` if the node
     /// has skipped one event that this client had failed to receive. It is `unexpected_arguments`
-    /// if [`Handlers`](crate::Handlers) has skipped one event that its handler cannot read.
+    /// if [`Handlers`](crate::Handlers) has skipped one event that its handler cannot read, and
+    /// `handler_failed` if a handler has failed on a client's event.
     pub reason: String,
     /// If true, all events of the subscription's rooms are replayed, and only private or
     /// namespace-wide events may be missing. If false, reload your state.

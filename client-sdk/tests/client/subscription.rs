@@ -214,6 +214,36 @@ async fn an_event_with_other_types_is_a_gap_and_does_not_block_a_restart() {
 }
 
 #[tokio::test]
+async fn a_failure_on_a_clients_event_is_a_gap_and_is_passed_only_if_that_is_handled() {
+    let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
+    let open = || {
+        let store = FileStore::open(folder.path().join("position")).unwrap();
+        let builder = client_of(&server).subscribe("/").rooms(["r"]);
+        builder.store(store).open()
+    };
+    let (_, events) = open().await.unwrap();
+    let mut results = [Ok(()), Err("no reload".into())].into_iter();
+    let on_gap = |gap: Gap| {
+        assert_eq!(gap.reason, "handler_failed");
+        future::ready(results.next().unwrap())
+    };
+    let handlers = Handlers::new(on_gap).on("e", |_: (u32,), _| future::ready(Err("bad".into())));
+    let script = async {
+        let mut peer = accept(&server, NAMED, "p").await;
+        peer.exchange(JOIN, JOINED).await;
+        for offset in ["e.2.0", "e.3.0"] {
+            peer.send(&logged("1", "r", offset, offset)).await;
+        }
+        peer
+    };
+    let (ended, _peer) = tokio::join!(handlers.run(events), script);
+    let error = ended.unwrap_err().to_string();
+    assert_eq!(error, "a handler failed: no reload");
+    let _restarted = open().await.unwrap();
+    accept(&server, &resume("p", "e.2.0"), "p").await;
+}
+
+#[tokio::test]
 async fn a_restart_continues_with_the_event_whose_handler_failed() {
     let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
     let path = folder.path().join("position");
@@ -246,7 +276,8 @@ async fn a_restart_continues_with_the_event_whose_handler_failed() {
             ("4", "e.4.0"),
             ("5", "e.5.0"),
         ] {
-            peer.send(&logged(argument, "r", offset, offset)).await;
+            let event = logged(argument, "r", offset, offset);
+            peer.send(&event.replace("client", "server")).await;
         }
         peer
     };
