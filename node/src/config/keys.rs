@@ -58,8 +58,8 @@ keys_table! {
     Node "peer-round-trip" "TIME" = "100ms"
         "Longest expected round trip between nodes, up to 500ms; higher values slow down failover";
     Node "feature-level-max" "LEVEL"
-        "Highest feature level that this node lets the cluster reach, from 4. It keeps a rollback \
-         possible after an upgrade. Default: the newest level";
+        "Highest feature level that this node lets the cluster reach, from 11, or from 4 in \
+         development. It keeps a rollback possible after an upgrade. Default: the newest level";
     Node "initial-cluster" "ID=HOST:PORT,…"
         "IDs and peer addresses of the nodes that bootstrap the cluster, including this node. \
          After bootstrap, the list only provides addresses to try";

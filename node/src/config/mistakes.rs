@@ -12,6 +12,9 @@ use super::{Mode, NodeConfig, Policy};
 use crate::auth::policy::has_placeholder;
 use crate::auth::tokens::is_safe_source;
 
+/// Lower feature levels lack rules that keep users apart and that end permissions.
+const PRODUCTION_LEVEL_MIN: u32 = 11;
+
 struct Mistake {
     flag: &'static str,
     /// The other settings that are involved. If one of them is invalid, its error is enough.
@@ -63,6 +66,7 @@ impl NodeConfig {
             self.key_set_without_tls(),
             self.builtin_without_policy(),
             self.locked_admin_ui(),
+            self.unsafe_feature_level(),
             self.retention_below_one_event(),
         ];
         let patterns = self.patterns().into_iter().filter_map(of_pattern);
@@ -106,6 +110,17 @@ impl NodeConfig {
         let others = &["mode", "api-token-file"];
         (self.observing.admin_ui.is_some() && is_locked)
             .then(|| Mistake::new("admin-ui", others, problem, "api-token-file as well"))
+    }
+
+    fn unsafe_feature_level(&self) -> Option<Mistake> {
+        let level = self.raft.feature_level_max?;
+        (self.mode == Mode::Production && level < PRODUCTION_LEVEL_MIN).then(|| {
+            let problem = format!(
+                "is {level}, which would disable the security rules of level {PRODUCTION_LEVEL_MIN}"
+            );
+            let expected = "no value, so remove the setting";
+            Mistake::new("feature-level-max", &["mode"], problem, expected)
+        })
     }
 
     /// Finds a size whose unit is missing or wrong.
