@@ -164,7 +164,7 @@ impl ApiAuth {
 
     /// Authorizes an application request.
     fn authorize(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
-        if let AccessMode::Closed = self.mode {
+        if matches!(self.mode, AccessMode::Closed) && !rule.is_command() {
             return Err(closed(
                 "in production, the API rejects this request until --api-token-file is set",
             ));

@@ -17,7 +17,21 @@ pub(super) struct Rule {
     pub(super) collects_acks: bool,
 }
 
+/// The lists that the commands and the console read, although their scope is only `read`.
+const OPERATOR_LISTS: [&str; 4] = [
+    "/v1/namespaces",
+    "/v1/fences",
+    "/v1/revocations",
+    "/v1/series",
+];
+
 impl Rule {
+    /// Whether the path belongs to an operator's command, as opposed to the data API. A backup
+    /// does not, because it contains all events.
+    pub(super) fn is_command(self) -> bool {
+        self.scope == Operate && !self.is_stream || OPERATOR_LISTS.contains(&self.path)
+    }
+
     const fn collecting_acks(mut self) -> Self {
         self.collects_acks = true;
         self

@@ -140,6 +140,29 @@ async fn without_tokens_only_loopback_may_read_the_status_or_send_commands() {
 }
 
 #[tokio::test]
+async fn without_tokens_loopback_may_suspend_a_customer_but_read_no_events() {
+    for (method, path, is_command) in [
+        ("POST", "/v1/close-namespaces", true),
+        ("GET", "/v1/fences", true),
+        ("GET", "/v1/revocations", true),
+        ("GET", "/v1/history", false),
+        ("POST", "/v1/publish", false),
+        ("POST", "/v1/backup", false),
+    ] {
+        for (peer, is_allowed) in [([127, 0, 0, 1], is_command), ([192, 0, 2, 1], false)] {
+            let request = Request::builder()
+                .method(method)
+                .uri(path)
+                .header(header::CONTENT_TYPE, "application/json")
+                .extension(ConnectInfo(SocketAddr::from((peer, 9))));
+            let answer = ask(&Access::Closed, request.body(Body::from("{}")).unwrap()).await;
+            let is_rejected = answer.status() == StatusCode::FORBIDDEN;
+            assert_eq!(is_rejected, !is_allowed, "{path} from {peer:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
     for (name, value, in_development, in_production) in [
         ("host", "localhost:4000", 200, 200),
