@@ -81,7 +81,7 @@ def run_job(job: Doc, binary: str) -> str:
             contents |= {path: text for path, text in files([]).items()
                          if path.startswith(mount["mountPath"])}
     env = {entry["name"]: entry.get("value", "10.0.0.1") for entry in box(job).get("env", [])}
-    secret = {entry["name"]: entry.get("value", 32 * "s")
+    secret = {entry["name"]: entry.get("value", 4 * "01234567")
               for entry in box(job).get("env", []) if entry["name"] == "ROOMCAST_SECRET"}
     with tempfile.TemporaryDirectory() as scratch:
         words = box(job)["command"][1:] + box(job)["args"]

@@ -314,7 +314,7 @@ impl Cluster {
         flags.extend(self.settings.borrow().iter().cloned());
         flags.extend(fixed_flags(self.setup, self.rules.get()));
         // A node requires it, although simulated connections have no TLS.
-        flags.push(("secret", "s".repeat(32)));
+        flags.push(("secret", "01234567".repeat(4)));
         flags.push(("feature-level-max", node.feature_level.get().to_string()));
         if node.is_member() {
             flags.extend([

@@ -75,9 +75,6 @@ pub enum Feature {
     ExactRevocations,
     /// A revocation of an identity also covers the sessions whose token names it.
     TokenSubjects,
-    /// A revocation allows for an issuer's clock that is ahead, and a resume drops the grants whose
-    /// signing key was removed.
-    TokenEnds,
     /// The server can publish for a socket that has ended.
     FormerSockets,
     /// A publish can name the idempotency keys of the publishes that must precede it.
@@ -100,6 +97,9 @@ pub enum Feature {
     HandlerKeys,
     /// A session becomes recoverable only when its first connect handler has ended.
     SessionSetup,
+    /// A revocation allows for an issuer's clock that is ahead, and a resume drops the grants whose
+    /// signing key was removed.
+    TokenEnds,
 }
 
 impl Feature {
@@ -122,7 +122,6 @@ impl Feature {
             | Self::ExactRules
             | Self::Grace
             | Self::Fences => 9,
-            Self::TokenEnds => 11,
             Self::TimersAfterEpoch
             | Self::MemoryBudgets
             | Self::SharedReads
@@ -143,7 +142,8 @@ impl Feature {
             | Self::Suspensions
             | Self::RetryAges
             | Self::HandlerKeys
-            | Self::SessionSetup => 11,
+            | Self::SessionSetup
+            | Self::TokenEnds => 11,
         }
     }
 }

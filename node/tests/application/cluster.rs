@@ -103,7 +103,7 @@ fn config(id: u64, dir: &TempDir, list: &str, peer: String) -> ServeConfig {
         ("api-addr", free()),
         ("peer-addr", peer),
         ("initial-cluster", list.to_owned()),
-        ("secret", "s".repeat(32)),
+        ("secret", "01234567".repeat(4)),
         ("groups", "1".to_owned()),
         ("disk-reserve-bytes", "0".to_owned()),
     ];
@@ -139,7 +139,7 @@ async fn a_gateway_with_an_application_holds_the_sockets_of_all_nodes() {
     let flags = [
         ("role", "gateway".to_owned()),
         ("seeds", cluster.seed.clone()),
-        ("secret", "s".repeat(32)),
+        ("secret", "01234567".repeat(4)),
         ("client-addr", "127.0.0.1:0".to_owned()),
         ("api-addr", "127.0.0.1:0".to_owned()),
         ("peer-addr", peer.local_addr().expect("bound").to_string()),

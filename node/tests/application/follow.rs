@@ -56,7 +56,7 @@ impl Nodes {
                     ("api-addr", "127.0.0.1:0".to_owned()),
                     ("peer-addr", address.clone()),
                     ("initial-cluster", list.clone()),
-                    ("secret", "s".repeat(32)),
+                    ("secret", "01234567".repeat(4)),
                     ("groups", "1".to_owned()),
                     ("disk-reserve-bytes", "0".to_owned()),
                 ];

@@ -128,7 +128,7 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
 fn a_node_that_names_other_nodes_needs_a_secret_and_changes_nothing_without_it() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let secret = "s".repeat(32);
+    let secret = "01234567".repeat(4);
     for identity in [
         "--node-id 1 --initial-cluster 1=127.0.0.1:5000,2=127.0.0.1:5002 --data-dir DATA",
         "--seeds 127.0.0.1:5002 --data-dir DATA",

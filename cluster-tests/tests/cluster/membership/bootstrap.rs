@@ -138,7 +138,7 @@ async fn a_wiped_first_seed_with_another_secret_does_not_bootstrap_again() {
         expect: Some(1),
     };
     site.cluster.wipe(0).unwrap();
-    let wrong = spec().secret(0, &"w".repeat(32));
+    let wrong = spec().secret(0, &"01234567".repeat(4));
     site.cluster.start_as(0, &wrong, &role).unwrap();
     wait_not_ready(&site.cluster, 0, "both have the same secret").await;
     site.assert_first_node_acknowledges_nothing().await;

@@ -1,5 +1,6 @@
 //! The cluster secret, and the keys that are derived from it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
@@ -13,6 +14,9 @@ pub const SECRET_FORM: &str = "at least 32 random characters, the same on all no
 /// Anyone who reaches a peer port sees a public key, and can test guesses against it. This many
 /// hexadecimal digits hold 128 bits.
 const CHARACTERS_MIN: usize = 32;
+/// Fewer distinct characters are a placeholder. Of random secrets with 32 hexadecimal digits, one
+/// in 25 million has so few.
+const DISTINCT_MIN: usize = 8;
 /// Separates these keys from others that are derived from the secret. Nodes with different values
 /// would reject each other.
 const PURPOSE: &[u8] = b"roomcast peer TLS key";
@@ -53,6 +57,12 @@ pub fn random_secret() -> String {
     format!("{high:032x}{low:032x}")
 }
 
+/// Base64 has slashes too, but then it has capital letters and none of a path's other punctuation.
+fn is_path(text: &str) -> bool {
+    let is_base64 = text.contains(char::is_uppercase) && !text.contains(['-', '_', '.', '~']);
+    text.starts_with('/') || text.contains('\\') || (text.contains('/') && !is_base64)
+}
+
 impl FromStr for ClusterSecret {
     /// The problem, as the end of a sentence that starts with the setting. It quotes no secret.
     type Err = String;
@@ -66,9 +76,15 @@ impl FromStr for ClusterSecret {
                 _ if secret.contains(is_foreign) => Err(format!(
                     "has whitespace, a quote, `$` or a bracket in entry {number}"
                 )),
+                _ if is_path(secret) => Err(format!(
+                    "looks like a path in entry {number}, but takes the secret itself"
+                )),
                 _ if length < CHARACTERS_MIN => {
                     Err(format!("has only {length} characters in entry {number}"))
                 }
+                _ if BTreeSet::from_iter(secret.chars()).len() < DISTINCT_MIN => Err(format!(
+                    "has fewer than {DISTINCT_MIN} distinct characters in entry {number}"
+                )),
                 _ => Ok(secret.to_owned()),
             }
         };

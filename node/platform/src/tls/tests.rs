@@ -111,9 +111,9 @@ async fn a_plaintext_client_is_rejected_immediately() {
     assert_eq!(failure::reason(&error), "not_tls");
 }
 
-/// A list of secrets, each of which repeats one letter.
+/// A list of secrets, which differ in one letter.
 fn secrets(letters: &str) -> ClusterSecret {
-    let each = letters.chars().map(|letter| letter.to_string().repeat(32));
+    let each = letters.chars().map(|it| format!("0123456{it}").repeat(4));
     Vec::from_iter(each).join(",").parse().unwrap()
 }
 
@@ -173,15 +173,15 @@ fn the_key_of_a_secret_never_changes() {
     let digits = Vec::from_iter(public.iter().map(|byte| format!("{byte:02x}")));
     assert_eq!(
         digits.concat(),
-        "302a300506032b6570032100004e896c5bf1d7c480eb91dc0afceb88fb61e6dbf731ab157f315773c093afee"
+        "302a300506032b6570032100d7c7f112a67974224b0a9a64fc5a1a450fb5d7ace2d88d59daa6fcc29e008dba"
     );
 }
 
 #[test]
-fn a_short_or_unexpanded_secret_is_rejected_without_being_quoted() {
+fn a_short_or_guessable_secret_is_rejected_without_being_quoted() {
     let good = random_secret();
     assert!(
-        format!(" {good} ,{good}\n")
+        format!(" {good} ,A+/{good}=\n")
             .parse::<ClusterSecret>()
             .is_ok()
     );
@@ -191,6 +191,12 @@ fn a_short_or_unexpanded_secret_is_rejected_without_being_quoted() {
         (format!("{good},{}", &good[..31]), "only 31 characters"),
         (format!("{good}\n{good}"), "whitespace"),
         (format!("${{{good}}}"), "a bracket in entry 1"),
+        (format!("/run/{good}"), "a path in entry 1"),
+        (format!("{good},secrets/{good}"), "a path in entry 2"),
+        (format!("Secrets/{good}.txt"), "a path"),
+        (format!("C:\\{good}"), "a path"),
+        ("a".repeat(40), "fewer than 8 distinct"),
+        ("changeme".repeat(4), "fewer than 8 distinct"),
     ] {
         let error = text.parse::<ClusterSecret>().unwrap_err();
         assert!(error.contains(problem), "{error}");

@@ -33,7 +33,7 @@ fn an_incomplete_set_of_tls_files_is_rejected_with_the_missing_setting() {
 
 #[test]
 fn the_secret_is_a_list_in_the_file_or_a_variable_and_is_never_shown() {
-    let (old, new) = ("o".repeat(32), "n".repeat(32));
+    let (old, new) = ("01234567".repeat(4), "89abcdef".repeat(4));
     let both = format!("{new},{old}");
     let in_file = check(&with(&[]), &[], &format!("secret = [{new:?}, {old:?}]")).unwrap();
     let in_variable = check(&with(&[]), &[("ROOMCAST_SECRET", &both)], "").unwrap();

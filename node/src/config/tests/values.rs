@@ -169,7 +169,7 @@ client-tls-cert-file @/certificate
 client-tls-key-file @/private
 api-tls-cert-file @/certificate
 api-tls-key-file @/private
-secret whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA
+secret 0123456789abcdef0123456789abcdef
 trusted-proxies 10.0.0.0/8
 forwarded-header none
 seeds a.example:1,b.example:1
