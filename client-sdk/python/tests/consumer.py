@@ -26,7 +26,9 @@ class Transaction:
 
 
 def on_gap(gap: Gap) -> None:
-    assert not gap.rooms
+    # A failed handler may have left half of its changes.
+    database.rollback()
+    assert not gap.rooms or gap.reason == "handler_failed"
 
 
 client = Client(url, namespace=namespace, token=token, store=Transaction(), on_gap=on_gap)

@@ -182,6 +182,39 @@ async def test_an_event_whose_handler_failed_is_delivered_again(
     assert client.gaps == []
 
 
+@pytest.mark.parametrize("subscriber", [None, "worker"])
+async def test_a_failure_at_a_clients_event_is_a_gap_and_blocks_no_reader(
+    cluster: Cluster, namespace: str, tmp_path: Path, subscriber: str | None, caplog: pytest.LogCaptureFixture
+) -> None:
+    options: Any = {"store": FileStore(tmp_path / "position"), "subscriber": subscriber}
+    handled: list[int] = []
+
+    def reader(**more: Any) -> Listener:
+        client = Listener(cluster, namespace, **options, **more)
+        client.on("n")(lambda event: handled.append(event.args[0]["number"]))
+        return client
+
+    def reload(_: Gap) -> None:
+        raise OSError("the database is down")
+
+    async with Listener(cluster, namespace, token=cluster.token(sub="eve")) as user:
+        async with reader() as first:
+            await first.join("room")
+        for value in ({"number": 1}, "a string", {"number": 2}):
+            await user.publish("room", "n", value)
+        # The position passes the event only after its gap is handled.
+        with pytest.raises(OSError, match="the database is down"):
+            async with reader(on_gap=reload) as failing:
+                await failing.wait()
+        async with reader() as second:
+            await until(lambda: 2 in handled)
+        await user.publish("room", "n", {"number": 3})
+        async with reader() as restarted:
+            await until(lambda: 3 in handled)
+    assert (handled, second.gaps, restarted.gaps) == ([1, 2, 3], [Gap("handler_failed", ("room",))], [])
+    assert "TypeError" in caplog.text
+
+
 async def test_a_subscriber_continues_by_its_name_until_it_is_taken_over(
     cluster: Cluster, namespace: str, publisher: AsyncPublisher
 ) -> None:

@@ -5,6 +5,7 @@ events instead, without advancing its position. Once it is empty, the client rec
 """
 
 import asyncio
+import logging
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -24,6 +25,8 @@ SLOW_STEP_S = 0.002
 IDLE_ITERATIONS = 8
 
 Reply = Callable[[object], Awaitable[None]]
+
+_logger = logging.getLogger("roomcast.client")
 
 
 class _Item(NamedTuple):
@@ -136,7 +139,16 @@ class Inbox:
         self._queue.put_nowait(item)
 
     async def _handle(self, event: Event, reply: Reply | None) -> None:
-        if handler := self.handlers.get(event.name) or self.handlers.get("*"):
+        """A failure at a client's event is a gap. If it stopped the reader, any user could block a room."""
+        if not (handler := self.handlers.get(event.name) or self.handlers.get("*")):
+            return
+        try:
             result = await resolve(handler(event))
+        except Exception:
+            if event.origin != "client":
+                raise
+            _logger.exception("the handler failed at a client's event %r (%s)", event.name, event.offset)
+            await resolve(self._on_gap(Gap("handler_failed", event.rooms)))
+        else:
             if reply:
                 await reply(result)
