@@ -87,8 +87,9 @@ impl DamagedFiles {
 pub struct VerifyCursor {
     segment: SegmentId,
     offset: u32,
-    /// The log's end when the verification began. A busy log grows faster than it is verified.
-    end: Option<Position>,
+    /// The log's end and its last file when the verification began. A busy node writes segments
+    /// and archives faster than it verifies them.
+    end: Option<(Position, SegmentId)>,
 }
 
 impl Wal {
@@ -160,14 +161,13 @@ impl Wal {
 
     /// Verifies about `bytes` of one file. Returns where to continue, or `None` at the end. Blocks.
     pub fn verify(&self, cursor: VerifyCursor, bytes: u32) -> Option<VerifyCursor> {
-        let (segment, end) = {
+        let (segment, end, last) = {
             let tail = self.shared.tail.lock();
-            let end = cursor.end.unwrap_or(tail.synced);
-            let mut rest = tail.segments.range(cursor.segment..);
-            (
-                *rest.find(|id| id.is_archive() || **id <= end.segment)?,
-                end,
-            )
+            let (end, last) = cursor.end.unwrap_or((tail.synced, *tail.segments.last()?));
+            let rest = tail.segments.range(cursor.segment..);
+            let mut rest = rest.take_while(|id| **id <= last);
+            let segment = rest.find(|id| id.is_archive() || **id <= end.segment)?;
+            (*segment, end, last)
         };
         let offset = if segment == cursor.segment {
             cursor.offset
@@ -190,7 +190,7 @@ impl Wal {
             None
         });
         let (segment, offset) = next.map_or((segment.next(), 0), |offset| (segment, offset));
-        let end = Some(end);
+        let end = Some((end, last));
         Some(VerifyCursor {
             segment,
             offset,
