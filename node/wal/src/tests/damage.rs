@@ -52,7 +52,13 @@ fn count_lost(wal: &Wal, intact: &Wal, case: &str) -> usize {
 
 /// Replaces the damaged files as a node does after its snapshots.
 fn replace_damaged(wal: &Wal) {
-    for (group, index) in (0..).zip(wal.begin_replacement().unwrap()) {
+    rewrite(wal, wal.begin_replacement().unwrap());
+    assert_eq!(wal.damaged_files(), [""; 0]);
+}
+
+/// Purges each group up to its index, and rewrites the files that are due.
+fn rewrite(wal: &Wal, indexes: Vec<u64>) {
+    for (group, index) in (0..).zip(indexes) {
         let log = wal.group(group);
         if let Some(id) = log.next_known(index).or(log.marks().last) {
             durably(|done| log.purge(id, done)).unwrap();
@@ -63,7 +69,6 @@ fn replace_damaged(wal: &Wal) {
             break;
         }
     }
-    assert_eq!(wal.damaged_files(), [""; 0]);
 }
 
 fn verify(wal: &Wal) {
@@ -196,6 +201,21 @@ fn the_verification_finds_damage_in_every_file_and_the_file_is_replaced() {
             assert_eq!(open(&disk).unwrap().damaged_files(), [""; 0]);
         }
     }
+}
+
+#[test]
+fn a_verification_ends_although_erasures_keep_writing_archives() {
+    let wal = open(&closed_log().0).unwrap();
+    let last_file = || wal.shared.tail.lock().segments.last().copied();
+    let step = |at: &VerifyCursor| {
+        let before = last_file();
+        Step::Append(0, 7, 6).run(&wal).unwrap();
+        rewrite(&wal, wal.begin_erasure().unwrap());
+        assert!(last_file() > before, "the erasure writes an archive");
+        wal.verify(*at, 500)
+    };
+    let steps = std::iter::successors(Some(VerifyCursor::default()), step);
+    assert!(steps.take(100).count() < 100);
 }
 
 #[test]
