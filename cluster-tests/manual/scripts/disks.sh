@@ -31,11 +31,12 @@ for user in $(seq 1001); do
   printf 'next\nfail\nurl=127.0.0.1:4001/v1/revoke\nheader="authorization: Bearer %s"\n' "$practice_token"
   printf 'header="content-type: application/json"\ndata={"identity":"user-%s"}\n' "$user"
 done | tail -n +2 | curl --silent --parallel --parallel-max 8 --config - > /dev/null
-rejected roomcast revocations --api 127.0.0.1:4001
+rejected env -u ROOMCAST_API_TOKEN_FILE roomcast revocations --api 127.0.0.1:4001
 original=$(practice_api 1 status | jq .cluster_id)
 
 ### interrupted-restore
-jq -e 'map(.identity) | unique | length == 1001' revocations.json
+# The earlier recovery has added a revocation without an identity.
+jq -e 'map(.identity | values) | unique | length == 1001' revocations.json
 # A bad file is rejected. A killed command leaves a directory from which no empty cluster starts.
 rejected roomcast restore --config node1.toml --from cut.backup
 mkfifo slow
