@@ -66,7 +66,7 @@ true
 
 {{/* Valid contents for the files that other settings require. They only take the place of files that do not exist yet. */}}
 {{- define "roomcast.placeholders" -}}
-api: {path: tokens, text: check all placeholder-for-the-configuration-check}
+api: {path: tokens, text: check all {{ sha256sum "placeholder token" }} }
 clients: {path: secrets, text: {{ sha256sum "placeholder" | quote }}}
 webhooks: {path: secrets, text: {{ b64enc "placeholder-for-the-configuration-check" | printf "whsec_%s" | quote }}}
 policy: {path: policy.toml, text: "[\"/placeholder\".guests]\nlobby = \"join\"\n"}

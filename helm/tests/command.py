@@ -137,7 +137,7 @@ GIVEN = {
        for port in ("client", "api") for kind in ("crt", "key")},
     "/etc/roomcast/outgoing-ca/ca.crt": CERTIFICATE,
     "/etc/roomcast/api/tokens":
-        "ops all a-token-of-thirty-two-characters\nchat backend a-token-for-one-program\n",
+        "ops all token-1-for-all-of-the-operators\nchat backend token-2-for-one-program\n",
     "/etc/roomcast/webhooks/secrets": "whsec_" + 43 * "A" + "=\n",
     "/etc/roomcast/clients/secrets": 64 * "0" + "\n",
     "/etc/roomcast/policy/policy.toml": POLICY,
