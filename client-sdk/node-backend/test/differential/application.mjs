@@ -81,6 +81,7 @@ export function serve(run, socket) {
       run.pass(id);
     });
   }
-  run.spawn(execute({ run, socket, id }, client.plan.connection));
+  const isInSetup = run.target.recovery && !socket.recovered && run.target.differs("setup");
+  run.spawn(execute({ run, socket, id }, client.plan.connection?.filter(({ op }) => !isInSetup || op !== "closeTransport")));
   run.pass(id);
 }

@@ -28,6 +28,8 @@ export const differences = {
   recoveryMiddlewares: modelled("Middlewares also run when a client recovers its session.",
     "The oracle has `skipMiddlewares: false`. During a recovery, middlewares neither emit nor use `socket.data`."),
   connectFirst: normalised("A client's `connect` event precedes all other events.", "`connect` has a trace of its own."),
+  setup: notGenerated("A session is recoverable only after its first `connection` handlers have ended.",
+    "With recovery, those handlers close no transport. `limits.test.mjs` covers a break during them."),
   recoveryOffset: notGenerated("Recovery works even if the client has received no event.", "Each client receives a barrier event first."),
   recoverableSessions: modelled("`socketsJoin`, `socketsLeave` and `disconnectSockets` also affect recoverable sessions.",
     "The oracle applies them to its stored sessions, unless they are `local`.", { adapterToo: true }),
