@@ -50,8 +50,9 @@ fn allow_other_spellings(document: &mut Value) {
     shared.unwrap().values_mut().for_each(allow_in_query);
     for methods in document["paths"].as_object_mut().unwrap().values_mut() {
         for operation in methods.as_object_mut().unwrap().values_mut() {
-            let parameters = operation["parameters"].as_array_mut().unwrap();
-            parameters.iter_mut().for_each(allow_in_query);
+            let parameters = operation.get_mut("parameters");
+            let parameters = parameters.and_then(Value::as_array_mut);
+            parameters.into_iter().flatten().for_each(allow_in_query);
         }
     }
     let schemas = document["components"]["schemas"].as_object_mut().unwrap();
@@ -80,7 +81,7 @@ fn other_spellings(name: &str) -> Vec<Value> {
         "namespaces" => vec![json!({ "type": "array", "items": text }), text],
         "event" | "key" | "identity" | "token" | "cluster_id" => vec![number],
         "after" | "attachments" | "class" | "sender" | "socket" | "sort" => vec![absent],
-        "issued_through" | "last" | "limit" | "taken_ms" | "timeout_ms" => {
+        "age_ms" | "issued_through" | "last" | "limit" | "taken_ms" | "timeout_ms" => {
             vec![json!({ "type": ["string", "null"], "pattern": r"^([0-9]+(\.0)?)?$" })]
         }
         "all" | "away" | "close" | "events" | "force" | "hash" | "lifecycle" | "own"
