@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::prerequisite::installed;
 use serde_json::{Value, json};
 use tokio::process::Command;
@@ -162,6 +163,6 @@ async fn fuzz(document: &str) {
     println!("{said}");
     let complaints = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "seed {SEED}\n{said}\n{complaints}");
-    let status = cluster.status(0).await.expect("the node is alive");
-    assert_eq!(status.node_id, 1);
+    let health = http::get(cluster.addrs[0].client, "/healthz").await;
+    assert_eq!(health.expect("the node is alive").status, 200);
 }
