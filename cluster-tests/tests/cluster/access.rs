@@ -75,7 +75,8 @@ async fn is_jwt_secret(cluster: &Cluster, secret: &str) -> bool {
         text.trim_end_matches('=').to_owned()
     };
     let head = url_safe(br#"{"alg":"HS256"}"#);
-    let claims = json!({ "sub": "ada", "aud": "a", "exp": roomcast_cluster_tests::jwt::tomorrow() });
+    let claims =
+        json!({ "sub": "ada", "aud": "a", "exp": roomcast_cluster_tests::jwt::tomorrow() });
     let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());

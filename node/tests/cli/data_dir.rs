@@ -35,7 +35,7 @@ fn run(line: &str) {
 fn new_restored_recovered_and_opened_data_is_closed_to_other_users() {
     let dir = tempfile::tempdir().unwrap();
     let [data, restored, backup] = ["data", "restored", "backup"].map(|it| dir.path().join(it));
-    let serve = format!("roomcast serve --data-dir data {IDENTITY}");
+    let serve = format!("roomcast serve --mode development --data-dir data {IDENTITY}");
     let node = Node::start(dir.path(), &serve);
     let api = format!("--api 127.0.0.1:{}", node.port + 1);
     run(&format!("snapshot {api}"));

@@ -39,8 +39,8 @@ fn warnings_about_variables_and_files_are_shown_everywhere() {
     let mut flags = format!("{SINGLE_NODE} --jwt-audience app");
     for (flag, path) in [
         ("jwt-key-file", write("keys", KEY_SET)),
-        ("client-tls-cert-file", tls.own.certificate),
-        ("client-tls-key-file", tls.own.key.clone()),
+        ("api-tls-cert-file", tls.own.certificate),
+        ("api-tls-key-file", tls.own.key.clone()),
         ("outgoing-ca-file", tls.ca),
     ] {
         flags += &format!(" --{flag} {}", path.display());
@@ -57,7 +57,7 @@ fn warnings_about_variables_and_files_are_shown_everywhere() {
         for warning in [
             "ROOMCAST_COLOUR is an unknown variable, and is ignored",
             "jwt_key_file key 2 is skipped",
-            "client_tls_key_file is readable by all users",
+            "api_tls_key_file is readable by all users",
             "outgoing_ca_file has the block PKCS7 in line 1",
         ] {
             assert_eq!(text.matches(warning).count(), 1, "{warning}:\n{text}");
@@ -66,7 +66,7 @@ fn warnings_about_variables_and_files_are_shown_everywhere() {
 
     fs::set_permissions(&tls.own.key, Permissions::from_mode(0o600)).unwrap();
     until_blocking("the warnings follow the changed files", || {
-        !status(&node).contains("client_tls_key_file")
+        !printed(&line, &[]).contains("api_tls_key_file")
     });
 }
 

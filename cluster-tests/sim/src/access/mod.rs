@@ -58,7 +58,10 @@ pub(crate) fn flags() -> Flags {
     let path = |name| format!("{}/src/access/{name}", env!("CARGO_MANIFEST_DIR"));
     vec![
         ("jwt-secret-file", path("secret")),
-        ("jwt-audience", roomcast_cluster_tests::jwt::AUDIENCE.to_owned()),
+        (
+            "jwt-audience",
+            roomcast_cluster_tests::jwt::AUDIENCE.to_owned(),
+        ),
         ("policy-file", path("policy.toml")),
     ]
 }

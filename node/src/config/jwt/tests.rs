@@ -92,7 +92,8 @@ fn each_of_several_issuers_needs_a_prefix_for_its_identities() {
 #[test]
 fn a_key_set_url_belongs_to_exactly_one_issuer() {
     let url = "https://keys.example/certs?p=1";
-    let read = |issuers, urls: &str| {
+    let read = |issuers: &str, urls: &str| {
+        let prefixes = format!("{}=", issuers.replace(',', "=,"));
         let config = serve(&[
             ("jwt-issuers", issuers),
             ("jwt-identity-prefixes", &prefixes),

@@ -337,29 +337,6 @@ impl Connecting {
         }
     }
 
-    /// Returns the reason why a client cannot be a durable subscriber, if there is one.
-    fn subscriber_problem(
-        &self,
-        decision: &Decision,
-        has_token: bool,
-        recoverable: bool,
-    ) -> Option<&'static str> {
-        let identity = decision.admission.identity.as_deref();
-        if !recoverable {
-            Some("a durable subscriber needs recovery, which is off")
-        } else if self.authenticator.is_some() && !has_token {
-            // Any other such client could take the subscriber over by using the same name.
-            Some("a durable subscriber needs a token")
-        } else if self.requires_subscriber_identity && identity.is_none_or(str::is_empty) {
-            Some(
-                "a durable subscriber needs an identity, or any client could take it over by its \
-                 name; send a token, or let the application name the user at admission",
-            )
-        } else {
-            None
-        }
-    }
-
     /// `seen` is the session to resume, if the client has presented its `pid`.
     fn check_decision(
         &self,

@@ -95,8 +95,8 @@ impl Table {
         visited
     }
 
-    /// Like [`Self::update`], but a more specific pattern that was closed or opened in its own right
-    /// stays so. An open one lasts only while a prefix around it is closed.
+    /// Like [`Self::update`], but a more specific pattern that was closed or opened in its own
+    /// right stays so. An open one lasts only while a prefix around it is closed.
     pub(super) fn close_or_open(
         &mut self,
         outer: Pattern<'_>,
