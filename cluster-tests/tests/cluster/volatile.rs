@@ -149,19 +149,22 @@ async fn wait_resumed(subscriber: &Subscriber, count: u64) {
 /// live. Returns the number of cuts that interrupted a partial replay.
 async fn cut_at_random(fixture: &Fixture, index: usize, owed: usize, mut rng: StdRng) -> usize {
     let subscriber = &fixture.subscribers[index];
-    let mut amid = 0;
+    let (mut amid, mut stalls) = (0, 0);
     for cut in 1..=CUTS {
         wait_resumed(subscriber, cut as u64).await;
         let before = fixture.oracle.received_count(subscriber.number);
         sleep(Duration::from_millis(rng.random_range(1..60))).await;
-        // On a slow machine the replay starts later, so the last cuts wait for it.
+        // On a slow machine the replay starts later, so the last cuts wait for it. So does a cut
+        // after two without progress, because a node drops a session that never advances.
+        let must_wait = stalls >= 2 || (cut > CUTS / 2 && amid == 0);
         let nothing_came = || fixture.oracle.received_count(subscriber.number) == before;
         let deadline = Instant::now() + UNNOTICED;
-        while cut > CUTS / 2 && amid == 0 && nothing_came() && Instant::now() < deadline {
+        while must_wait && nothing_came() && Instant::now() < deadline {
             sleep(Duration::from_millis(1)).await;
         }
         let received = fixture.oracle.received_count(subscriber.number);
         amid += usize::from(before < received && received < owed);
+        stalls = if received == before { stalls + 1 } else { 0 };
         subscriber.proxy.route(Route::Only((index + cut) % 3));
         subscriber.proxy.cut();
     }
