@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -90,8 +91,8 @@ impl<'a> Handlers<'a> {
 
     /// Handles events until the client is closed.
     ///
-    /// If a handler fails on a client's event, the error is logged and the event becomes a [`Gap`],
-    /// so that no user can block a room. It counts as handled if the gap's handler succeeds.
+    /// If a handler fails or panics on a client's event, that is logged and the event becomes a
+    /// [`Gap`], so that no user can block a room. It is handled if the gap's handler succeeds.
     ///
     /// # Errors
     /// Any error of the subscription except a gap, or a handler's error. The item of a failed
@@ -108,33 +109,41 @@ impl<'a> Handlers<'a> {
                 Err(error) => return Err(error),
             };
             let is_from_client = message.meta.as_ref().is_some_and(|it| !it.is_from_server());
-            let handler = self.by_name.get_mut(&message.name);
-            let has_handler = handler.is_some();
-            let accepted = match handler {
-                Some(handler) => handler(message),
-                None => Err(Box::new(message)),
+            let outcome = match AssertUnwindSafe(self.handle(message)).catch_unwind().await {
+                Ok(outcome) => outcome,
+                Err(_) if is_from_client => Some(Err("it panicked".into())),
+                Err(panic) => resume_unwind(panic),
             };
-            let result = match (accepted, &mut self.fallback) {
-                (Ok(call), _) => call.await,
-                (Err(message), Some(fallback)) => fallback(*message).await,
-                (Err(_), None) if has_handler => {
-                    let result = (self.on_gap)(skipped("unexpected_arguments")).await;
-                    subscription.commit().await?;
-                    result.map_err(SubscriptionError::Handler)?;
-                    continue;
-                }
-                (Err(_), None) => Ok(()),
-            };
-            let result = match result {
-                Err(error) if is_from_client => {
+            let result = match outcome {
+                Some(Err(error)) if is_from_client => {
                     tracing::warn!(%error, "a handler failed on a client's event");
                     (self.on_gap)(skipped("handler_failed")).await
                 }
-                result => result,
+                Some(result) => result,
+                None => {
+                    let result = (self.on_gap)(skipped("unexpected_arguments")).await;
+                    subscription.commit().await?;
+                    result
+                }
             };
             result.map_err(SubscriptionError::Handler)?;
         }
         Ok(())
+    }
+
+    /// Returns `None` if the event has a handler, but no handler accepts its arguments.
+    async fn handle(&mut self, message: Message) -> Option<HandlerResult> {
+        let handler = self.by_name.get_mut(&message.name);
+        let has_handler = handler.is_some();
+        let accepted = match handler {
+            Some(handler) => handler(message),
+            None => Err(Box::new(message)),
+        };
+        match (accepted, &mut self.fallback) {
+            (Ok(call), _) => Some(call.await),
+            (Err(message), Some(fallback)) => Some(fallback(*message).await),
+            (Err(_), None) => (!has_handler).then_some(Ok(())),
+        }
     }
 }
 

@@ -189,15 +189,17 @@ async fn a_replay_whose_verdict_never_arrived_counts_as_incomplete() {
     expect(&mut items, &[Err(false)]).await;
 }
 
+/// Subscribes to the room `r`, with a position file in `folder`.
+async fn open_stored(server: &FakeServer, folder: &std::path::Path) -> Subscription {
+    let store = FileStore::open(folder.join("position")).unwrap();
+    let builder = client_of(server).subscribe("/").rooms(["r"]);
+    builder.store(store).open().await.unwrap().1
+}
+
 #[tokio::test]
 async fn an_event_with_other_types_is_a_gap_and_does_not_block_a_restart() {
     let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
-    let open = || {
-        let store = FileStore::open(folder.path().join("position")).unwrap();
-        let builder = client_of(&server).subscribe("/").rooms(["r"]);
-        builder.store(store).open()
-    };
-    let (_, events) = open().await.unwrap();
+    let events = open_stored(&server, folder.path()).await;
     let handlers = Handlers::new(|gap| async { Err(gap.into()) })
         .on("e", |_: (u32,), _| future::ready(Ok(())));
     let script = async {
@@ -209,38 +211,36 @@ async fn an_event_with_other_types_is_a_gap_and_does_not_block_a_restart() {
     let (ended, _peer) = tokio::join!(handlers.run(events), script);
     let error = ended.unwrap_err().to_string();
     assert!(error.contains("unexpected_arguments"), "{error}");
-    let _restarted = open().await.unwrap();
+    let _restarted = open_stored(&server, folder.path()).await;
     accept(&server, &resume("p", "e.2.0"), "p").await;
 }
 
 #[tokio::test]
 async fn a_failure_on_a_clients_event_is_a_gap_and_is_passed_only_if_that_is_handled() {
     let (server, folder) = (FakeServer::start().await, tempfile::tempdir().unwrap());
-    let open = || {
-        let store = FileStore::open(folder.path().join("position")).unwrap();
-        let builder = client_of(&server).subscribe("/").rooms(["r"]);
-        builder.store(store).open()
-    };
-    let (_, events) = open().await.unwrap();
-    let mut results = [Ok(()), Err("no reload".into())].into_iter();
+    let events = open_stored(&server, folder.path()).await;
+    let mut results = [Ok(()), Ok(()), Err("no reload".into())].into_iter();
     let on_gap = |gap: Gap| {
         assert_eq!(gap.reason, "handler_failed");
         future::ready(results.next().unwrap())
     };
-    let handlers = Handlers::new(on_gap).on("e", |_: (u32,), _| future::ready(Err("bad".into())));
+    let handlers = Handlers::new(on_gap).on("e", |(number,): (u32,), _| async move {
+        assert_ne!(number, 0, "the planned panic");
+        Err("bad".into())
+    });
     let script = async {
         let mut peer = accept(&server, NAMED, "p").await;
         peer.exchange(JOIN, JOINED).await;
-        for offset in ["e.2.0", "e.3.0"] {
-            peer.send(&logged("1", "r", offset, offset)).await;
+        for (number, offset) in [("1", "e.2.0"), ("0", "e.3.0"), ("1", "e.4.0")] {
+            peer.send(&logged(number, "r", offset, offset)).await;
         }
         peer
     };
     let (ended, _peer) = tokio::join!(handlers.run(events), script);
     let error = ended.unwrap_err().to_string();
     assert_eq!(error, "a handler failed: no reload");
-    let _restarted = open().await.unwrap();
-    accept(&server, &resume("p", "e.2.0"), "p").await;
+    let _restarted = open_stored(&server, folder.path()).await;
+    accept(&server, &resume("p", "e.3.0"), "p").await;
 }
 
 #[tokio::test]
