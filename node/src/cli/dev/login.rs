@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use axum::Router;
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Json;
 use axum::routing::post;
+use axum::{Router, middleware};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::digest::{SHA256, digest};
 use roomcast_platform::clock::unix_time;
@@ -24,6 +24,7 @@ use super::files::Files;
 use crate::app;
 use crate::auth::jwt::{self, Keys, SignatureCheck, UnverifiedToken};
 use crate::auth::tokens::{jwt_secrets, jwt_signing_secret};
+use crate::config::Sites;
 
 /// The audience of every token.
 pub(super) const AUDIENCE: &str = "roomcast-dev";
@@ -44,7 +45,10 @@ pub(super) async fn serve(
     let logins = Router::new()
         .route("/login", post(login))
         .route("/direct", post(direct));
-    let router = page.merge(logins.with_state(files.secret));
+    let mut router = page.merge(logins.with_state(files.secret));
+    if listener.local_addr()?.ip().is_loopback() {
+        router = router.layer(middleware::map_request(from_loopback));
+    }
     axum::serve(listener, router)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await
@@ -54,6 +58,15 @@ type Rejection = (StatusCode, Json<Value>);
 
 fn reject(status: StatusCode, error: &str) -> Rejection {
     (status, Json(json!({ "error": error })))
+}
+
+/// Keeps other sites from getting tokens, also if their names resolve to loopback.
+async fn from_loopback(request: Request) -> Result<Request, Rejection> {
+    let error = "the login server needs a Host and an Origin on loopback, such as localhost";
+    match Sites::default().check(&request) {
+        Ok(()) => Ok(request),
+        Err(_) => Err(reject(StatusCode::FORBIDDEN, error)),
+    }
 }
 
 #[derive(Deserialize)]
@@ -152,7 +165,30 @@ fn sign(mut claims: Value, ttl: Duration, secret: &Path) -> Result<String, Rejec
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_site_whose_name_resolves_to_loopback_gets_no_token() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::in_dir(dir.path());
+        std::fs::write(&files.secret, "1".repeat(64)).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
+        tokio::spawn(serve(listener, address, files, None, stop));
+        for (host, status) in [("localhost", "200"), ("rebound.example", "403")] {
+            let request = format!(
+                "POST /login HTTP/1.1\r\nHost: {host}\r\nContent-Type: application/json\r\n\
+                 Content-Length: 12\r\nConnection: close\r\n\r\n{{\"name\":\"a\"}}"
+            );
+            let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+            stream.write_all(request.as_bytes()).await.unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            assert_eq!(response.split(' ').nth(1), Some(status), "{response}");
+        }
+    }
 
     #[test]
     fn each_pair_of_users_has_its_own_room() {
