@@ -283,6 +283,7 @@ fn in_the_query() -> Vec<Row> {
         ),
         bad("GET /v1/history?room=r&after=then", "offset"),
         bad("GET /v1/follow?all=true&after=then", "offset"),
+        bad("GET /v1/follow?room=", "rooms[0] is empty"),
     ]
 }
 

@@ -18,8 +18,8 @@ pub(super) const OWN: &str = "/OWN";
 /// The room that every input targets, and the one that it excludes.
 pub(super) const TARGET: &str = "target";
 pub(super) const EXCLUDED: &str = "excluded";
-const OTHER_ROOMS: [&str; 3] = ["a", "b", "c"];
-const LATER: Duration = Duration::from_secs(20);
+pub(super) const OTHER_ROOMS: [&str; 3] = ["a", "b", "c"];
+pub(super) const LATER: Duration = Duration::from_secs(20);
 
 /// The rooms of each socket. The first socket sends the input, and the last one is in `/`.
 pub(super) type Seating = Vec<Vec<&'static str>>;

@@ -4,14 +4,18 @@
 //!
 //! - `audience`: sockets that report what has happened to them.
 //! - `requests`: requests to the HTTP API, and a client's publishes.
+//! - `grpc`: requests to the gRPC API.
+//! - `stream`: requests for the event stream, over HTTP and gRPC.
 //! - `webhooks`: a webhook's responses.
 //! - `permissions`: login tokens, room tokens and policies.
 //!
 //! Each SDK has such a test for its options.
 
 mod audience;
+mod grpc;
 mod permissions;
 mod requests;
+mod stream;
 mod webhooks;
 
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ pub(super) const EXCEPT: Exception = Exception {
     ways: &[Way::Removed, Way::Emptied, Way::Nulled],
     reason: "a list of exclusions can be empty, and the target still bounds the recipients",
 };
-const NAMESPACE: Exception = Exception {
+pub(super) const NAMESPACE: Exception = Exception {
     field: ".namespace",
     ways: &[Way::Removed],
     reason: "as in Socket.IO, an application with one namespace never names `/`",
@@ -33,7 +33,7 @@ pub(super) fn merged(first: &Value, second: &Value) -> Value {
 }
 
 /// Writes a query as JavaScript's `URLSearchParams` does, with one parameter per item of a list.
-fn query(parameters: &Value) -> String {
+pub(super) fn query(parameters: &Value) -> String {
     let mut pairs = Vec::new();
     for (name, value) in parameters.as_object().unwrap() {
         let items = value
