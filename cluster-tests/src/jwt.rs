@@ -14,25 +14,39 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 /// The content of a node's `--jwt-secret-file`.
 pub const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
 
+fn now_s() -> u64 {
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed();
+    now.unwrap_or_default().as_secs()
+}
+
+/// An `iat` that precedes every revocation of a test.
+#[must_use]
+pub fn yesterday() -> u64 {
+    now_s() - 86_400
+}
+
 /// An `exp` that outlasts every test, and is within a node's default `jwt_lifetime_max`.
 #[must_use]
 pub fn tomorrow() -> u64 {
-    let now = std::time::SystemTime::UNIX_EPOCH.elapsed();
-    now.unwrap_or_default().as_secs() + 86_400
+    now_s() + 86_400
 }
 
 /// The value of a node's `--jwt-audience`.
 pub const AUDIENCE: &str = "tests";
 
-/// A token for [`AUDIENCE`] with these claims, signed with [`SECRET`].
+/// A token for [`AUDIENCE`] with these claims, signed with [`SECRET`]. By default, it was issued
+/// [`yesterday`].
 #[must_use]
 pub fn sign(claims: &Value) -> String {
     let mut claims = claims.clone();
     claims["aud"] = json!(AUDIENCE);
+    if claims["iat"].is_null() {
+        claims["iat"] = json!(yesterday());
+    }
     sign_exactly(&claims)
 }
 
-/// Like [`sign`], but adds no audience.
+/// Like [`sign`], but adds no claim.
 #[must_use]
 pub fn sign_exactly(claims: &Value) -> String {
     let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());

@@ -69,7 +69,7 @@ const issuer = "https://127.0.0.1:3010/";
 const { publicKey, privateKey } = await generateKeyPair("ES256");
 for (const [file, iss] of [["exact", issuer], ["no-slash", issuer.slice(0, -1)], ["public", "https://login.acme.example/"]]) {
   const token = new SignJWT({ iss, user_id: 42, aud: "rooms.acme.example" });
-  writeFileSync(file, await token.setProtectedHeader({ alg: "ES256" }).setExpirationTime("1h").sign(privateKey));
+  writeFileSync(file, await token.setProtectedHeader({ alg: "ES256" }).setIssuedAt().setExpirationTime("1h").sign(privateKey));
 }
 const keys = [await exportJWK(publicKey)];
 createServer({ cert: readFileSync("tls.crt"), key: readFileSync("tls.key") }, (request, response) => {

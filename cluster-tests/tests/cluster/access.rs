@@ -8,6 +8,7 @@ use std::time::Duration;
 use ring::hmac;
 use roomcast::config::{ServeConfig, Sources};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::jwt::{tomorrow, yesterday};
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::engineio::base64;
 use roomcast_proto::socketio::{Outgoing, Parser};
@@ -75,8 +76,7 @@ async fn is_jwt_secret(cluster: &Cluster, secret: &str) -> bool {
         text.trim_end_matches('=').to_owned()
     };
     let head = url_safe(br#"{"alg":"HS256"}"#);
-    let claims =
-        json!({ "sub": "ada", "aud": "a", "exp": roomcast_cluster_tests::jwt::tomorrow() });
+    let claims = json!({ "sub": "ada", "aud": "a", "iat": yesterday(), "exp": tomorrow() });
     let signed = format!("{head}.{}", url_safe(claims.to_string().as_bytes()));
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     let signature = url_safe(hmac::sign(&key, signed.as_bytes()).as_ref());

@@ -178,8 +178,7 @@ impl SessionToken {
         Arc::clone(&self.checked.lock().token)
     }
 
-    /// Returns the fields by which the log can revoke the token. A token without `iat` counts as
-    /// older than any revocation.
+    /// Returns the fields by which the log can revoke the token.
     pub(crate) fn revocation_key(&self, identity: Option<&str>) -> command::Token {
         session_key(&self.token(), identity)
     }

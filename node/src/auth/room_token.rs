@@ -168,7 +168,8 @@ mod tests {
             (json!({ "room": null }), false),
             (json!([]), false),
         ] {
-            let all = json!({ "sub": 1, "exp": expires_s, ROOM_GRANT_CLAIM: claim });
+            let iat = expires_s - 3600;
+            let all = json!({ "sub": 1, "iat": iat, "exp": expires_s, ROOM_GRANT_CLAIM: claim });
             let text = sign(all.as_object().unwrap(), SECRET);
             let token = verifier.verify(&text).await.unwrap();
             assert_eq!(grant(&token, None, "/", "42").is_ok(), is_valid, "{claim}");

@@ -138,8 +138,8 @@ pub(crate) fn describe_undone(header: &Header) -> String {
     }
     format!(
         "token revocations made after {since} may be lost, so the new cluster rejects all earlier \
-         client tokens, and those without `iat`\nlater changes of fences, event deletions and \
-         lifts may be lost too: repeat them; the server logs of the old nodes name them"
+         client tokens\nlater changes of fences, event deletions and lifts may be lost too: \
+         repeat them; the server logs of the old nodes name them"
     )
 }
 

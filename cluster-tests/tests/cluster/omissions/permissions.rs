@@ -14,6 +14,7 @@ use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::requests::merged;
 use super::{Checker, Effects, Exception, Way, generators, omissions};
 
 const NAMESPACES: [&str; 3] = ["/org-a", "/org-b", "/org-a/admin"];
@@ -78,7 +79,14 @@ fn toml(policy: &Value, prefix: &str) -> String {
 }
 
 fn login() -> Value {
-    json!({ "sub": "ann", "aud": "rooms", "exp": jwt::tomorrow(), "org": "a", "role": "guest" })
+    of_ann(&json!({ "org": "a", "role": "guest" }))
+}
+
+/// Adds the claims that every token needs.
+fn of_ann(claims: &Value) -> Value {
+    let (iat, exp) = (jwt::yesterday(), jwt::tomorrow());
+    let required = json!({ "sub": "ann", "aud": "rooms", "iat": iat, "exp": exp });
+    merged(&required, claims)
 }
 
 /// A node in production mode.
@@ -175,8 +183,7 @@ async fn an_omission_in_a_room_token_allows_nothing_further() {
             "namespace": "/org-a", "room": "dm:7", "allow": allow("publish", &mut rng),
             "events": ["typing"], "bytes_max": rng.random_range(64..512), "volatile": false,
         });
-        let exp = jwt::tomorrow();
-        let claims = json!({ "sub": "ann", "aud": "rooms", "exp": exp, "room_grant": grant });
+        let claims = of_ann(&json!({ "room_grant": grant }));
         let observe = async |claims: &Value| node.effects("", &login(), Some(claims)).await;
         assert!(observe(&claims).await.contains("/org-a: type in dm:7"));
         checker.search(&claims, observe).await;

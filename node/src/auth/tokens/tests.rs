@@ -245,11 +245,10 @@ async fn a_token_that_could_outlive_a_revocation_is_rejected() {
     let max_s = crate::auth::TokenLifetime::default().0.as_secs();
     assert_eq!(config().lifetime_max.as_secs(), max_s);
     for (issued_s, expires_s, is_valid) in [
-        (Some(NOW_S), NOW_S + max_s, true),
-        (None, NOW_S + max_s, true),
-        (Some(NOW_S), NOW_S + max_s + 60, false),
-        (Some(NOW_S - max_s), NOW_S + 60, false),
-        (None, u64::MAX, false),
+        (NOW_S, NOW_S + max_s, true),
+        (NOW_S, NOW_S + max_s + 60, false),
+        (NOW_S - max_s, NOW_S + 60, false),
+        (NOW_S, u64::MAX, false),
     ] {
         let text = token_by_secret(&claims(json!({ "iat": issued_s, "exp": expires_s })));
         match is_valid {
@@ -257,6 +256,9 @@ async fn a_token_that_could_outlive_a_revocation_is_rejected() {
             false => assert!(refusal(&tokens, &text).await.contains("jwt-lifetime-max")),
         }
     }
+    // This one may have been issued, and revoked, a year ago.
+    let undated = token_by_secret(&claims(json!({ "iat": null, "exp": NOW_S + 60 })));
+    assert!(refusal(&tokens, &undated).await.contains("no `iat` claim"));
 }
 
 #[tokio::test]

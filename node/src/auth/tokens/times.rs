@@ -37,7 +37,10 @@ impl TokenTimes {
 
     /// Rejects a token that could outlive a revocation, and sets the `lead_s` of any other.
     pub(super) fn admit(&self, token: &mut VerifiedToken, now_s: u64) -> Result<(), InvalidToken> {
-        let issued_s = token.issued_s.unwrap_or(now_s);
+        // Without `iat`, a token of any lifetime would pass once its `exp` is near enough.
+        let issued_s = token.issued_s.ok_or_else(|| {
+            InvalidToken::invalid("it has no `iat` claim, and a revocation needs the issue time")
+        })?;
         let lifetime_s = token.expires_s.saturating_sub(issued_s);
         let max_s = self.lifetime_max.as_secs();
         if lifetime_s > max_s + LEEWAY_S {

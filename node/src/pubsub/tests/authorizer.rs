@@ -154,6 +154,7 @@ pub(super) fn now_s() -> u64 {
 pub(super) fn token(sub: &str, ends_in_s: i64, more: Value) -> String {
     let mut claims = more.as_object().unwrap().clone();
     claims.insert("sub".to_owned(), sub.into());
+    claims.entry("iat").or_insert((now_s() - 3600).into());
     claims.insert(
         "exp".to_owned(),
         now_s().checked_add_signed(ends_in_s).unwrap().into(),

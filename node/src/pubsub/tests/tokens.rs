@@ -219,7 +219,8 @@ async fn a_grant_ends_with_the_key_that_signed_its_token() {
     let mut ada = Client::connect(&guarded, &login).await.unwrap();
     for (room, secret) in [("lost", OLD), ("open", OLD), ("kept", SECRET)] {
         let grant = json!({ "room": room, "allow": "history" });
-        let claims = json!({ "sub": "ada", "exp": now_s() + 3600, "room_grant": grant });
+        let (iat, exp) = (now_s(), now_s() + 3600);
+        let claims = json!({ "sub": "ada", "iat": iat, "exp": exp, "room_grant": grant });
         let token = jwt::sign(claims.as_object().unwrap(), secret);
         let join = json!(["join", room, { "token": token }]);
         assert_eq!(ada.outcome(join).await, "ok");

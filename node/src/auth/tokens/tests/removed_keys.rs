@@ -10,7 +10,8 @@ use crate::auth::{Authenticator, SessionToken};
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn lasting_claims() -> Value {
-    json!({ "sub": "ada", "iss": ISSUER, "exp": unix_time().as_secs() + 7 * 86_400 })
+    let now_s = unix_time().as_secs();
+    json!({ "sub": "ada", "iss": ISSUER, "iat": now_s, "exp": now_s + 7 * 86_400 })
 }
 
 #[tokio::test(start_paused = true)]

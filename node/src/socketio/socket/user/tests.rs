@@ -95,8 +95,8 @@ async fn one_identity_takes_only_its_share_of_the_admission_calls() {
     let namespaces = Namespaces::closed().open("/", handler.clone());
     let node = Node::start(namespaces.with_authenticator(Some(authenticator))).await;
     let connect = async |name: &str| {
-        let expires_s = roomcast_platform::clock::unix_time().as_secs() + 3600;
-        let claims = json!({ "sub": name, "exp": expires_s });
+        let now_s = roomcast_platform::clock::unix_time().as_secs();
+        let claims = json!({ "sub": name, "iat": now_s, "exp": now_s + 3600 });
         let auth = json!({ "token": jwt::sign(claims.as_object().unwrap(), &secret) });
         let mut wire = node.client().await;
         wire.send(&format!("40{auth}")).await;
