@@ -215,6 +215,22 @@ async def test_a_failure_at_a_clients_event_is_a_gap_and_blocks_no_reader(
     assert "TypeError" in caplog.text
 
 
+async def test_a_cancelled_subtask_at_a_clients_event_is_a_gap(cluster: Cluster, namespace: str) -> None:
+    async def wait_for_subtask(_: object) -> None:
+        subtask = asyncio.create_task(asyncio.sleep(60))
+        subtask.cancel()
+        await subtask
+
+    reader = Listener(cluster, namespace)
+    reader.on("cancel")(wait_for_subtask)
+    async with Listener(cluster, namespace, token=cluster.token(sub="eve")) as user, reader:
+        await reader.join("room")
+        await user.publish("room", "cancel")
+        await user.publish("room", "n", 1)
+        await reader.expect(1)
+    assert reader.room_gaps == [Gap("handler_failed", ("room",))]
+
+
 async def test_a_subscriber_continues_by_its_name_until_it_is_taken_over(
     cluster: Cluster, namespace: str, publisher: AsyncPublisher
 ) -> None:

@@ -144,8 +144,10 @@ class Inbox:
             return
         try:
             result = await resolve(handler(event))
-        except Exception:
-            if event.origin != "client":
+        except (Exception, asyncio.CancelledError):
+            # A handler that awaits a cancelled task has failed. A cancellation of this task must end it.
+            task = asyncio.current_task()
+            if event.origin != "client" or (task and task.cancelling()):
                 raise
             _logger.exception("the handler failed at a client's event %r (%s)", event.name, event.offset)
             await resolve(self._on_gap(Gap("handler_failed", event.rooms)))
