@@ -86,6 +86,7 @@ impl Cluster {
             settings: start.settings.clone(),
             outside,
             supported_level: FEATURE_LEVEL,
+            assured_level: 0,
             has_application: true,
             parser: start.parser,
             entropy: start.entropy,

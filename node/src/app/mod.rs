@@ -414,6 +414,7 @@ fn cluster_startup(
         settings: config.cluster.to_proto(),
         outside,
         supported_level: config.raft.feature_level_max.unwrap_or(FEATURE_LEVEL),
+        assured_level: config.assured_level(),
         has_application,
         parser: config.engine.parser,
         entropy,

@@ -112,9 +112,18 @@ impl NodeConfig {
             .then(|| Mistake::new("admin-ui", others, problem, "api-token-file as well"))
     }
 
+    /// The feature level that a cluster takes without waiting for its members. No older build can
+    /// connect to this one, and only development mode can hold a lower level.
+    pub(crate) fn assured_level(&self) -> u32 {
+        match self.mode {
+            Mode::Production => PRODUCTION_LEVEL_MIN,
+            Mode::Development => 0,
+        }
+    }
+
     fn unsafe_feature_level(&self) -> Option<Mistake> {
         let level = self.raft.feature_level_max?;
-        (self.mode == Mode::Production && level < PRODUCTION_LEVEL_MIN).then(|| {
+        (level < self.assured_level()).then(|| {
             let problem = format!(
                 "is {level}, which would disable the security rules of level {PRODUCTION_LEVEL_MIN}"
             );

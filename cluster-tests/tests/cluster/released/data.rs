@@ -6,13 +6,14 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::wire::{BINARY, Packet, Wire, hex};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::{sleep, timeout};
 
 use super::{RELEASES, released};
 
@@ -345,12 +346,54 @@ fn restore(cluster: &Cluster, node: usize) {
     assert!(record["state_bytes"].as_u64() > Some(0), "{record}");
 }
 
-async fn opens_whole(release: &str) {
-    let mut cluster = unpacked(release);
+/// Like [`unpacked`], with the release's data directories in their places.
+fn stopped(release: &str) -> Cluster {
+    let cluster = unpacked(release);
     for node in 0..3 {
         let data = cluster.folder().join(format!("n{}", node + 1));
         std::fs::rename(data, cluster.data_dir(node)).unwrap();
     }
+    cluster
+}
+
+#[tokio::test]
+async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
+    let mut cluster = stopped("3aecb68");
+    let want = Want::read(cluster.folder());
+    let mut spec = want.spec();
+    let mode = spec.flags.iter().position(|flag| flag == "--mode").unwrap();
+    spec.flags[mode + 1] = "production".to_owned();
+    for node in 0..2 {
+        // An unmarked copy of a directory would wait for the third member.
+        std::fs::write(cluster.data_dir(node).join("newest"), "").unwrap();
+        cluster
+            .start_as(node, &spec, &Role::of(&spec, node))
+            .unwrap();
+    }
+    let has_level = async {
+        for group in 0..4 {
+            let label = format!("group=\"{group}\"");
+            let level = |text: &str| http::metric(text, "roomcast_feature_level", &[&label]);
+            while level(&cluster.metrics(0).await) < 11.0 {
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
+    };
+    cluster.wait_ready(0).await.unwrap();
+    let raised = timeout(LATER, has_level).await;
+    raised.expect("the cluster serves with the rules of level 10");
+
+    // The late member catches up. The checks need development mode, because they have no tokens.
+    cluster
+        .start_as(2, &want.spec(), &Role::of(&spec, 2))
+        .unwrap();
+    cluster.wait_all_ready().await.unwrap();
+    want.history_is_whole(&cluster, 2).await;
+    want.a_session_resumes(&cluster, 2).await;
+}
+
+async fn opens_whole(release: &str) {
+    let mut cluster = stopped(release);
     let want = Want::read(cluster.folder());
     cluster.run(&want.spec()).await.unwrap();
     want.all_is_there(&cluster).await;

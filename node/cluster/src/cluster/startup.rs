@@ -55,6 +55,8 @@ pub struct Startup {
     pub outside: Outside,
     /// The highest feature level that this node agrees to.
     pub supported_level: u32,
+    /// The feature level that every node of the cluster supports, even one that is down.
+    pub assured_level: u32,
     /// Whether an application runs on this node. It reads the whole state synchronously.
     pub has_application: bool,
     /// The packet encoding that this node's clients use.
@@ -122,7 +124,7 @@ impl Cluster {
         let address = address.filter(|_| consensus.is_gateway());
         let setup = GroupSetup {
             expiries,
-            supported_level: start.supported_level,
+            levels: start.assured_level..=start.supported_level,
             node,
             address: address.unwrap_or_default(),
             replicas: replicas.into(),

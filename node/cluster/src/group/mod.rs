@@ -7,6 +7,7 @@ pub(crate) mod rosters;
 pub(crate) mod streams;
 
 use std::ops::Deref;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -106,8 +107,8 @@ pub(crate) struct GroupSetup {
     pub(crate) entropy: Entropy,
     pub(crate) requests: Arc<Requests>,
     pub(crate) expiries: Expiries,
-    /// The highest feature level that this node agrees to.
-    pub(crate) supported_level: u32,
+    /// The feature levels from the one that every node supports to the highest of this node.
+    pub(crate) levels: RangeInclusive<u32>,
 }
 
 impl GroupSetup {
@@ -119,7 +120,7 @@ impl GroupSetup {
             replica,
             self.settings.clone(),
             self.entropy.clone(),
-            self.supported_level,
+            self.levels.clone(),
         ))
     }
 }

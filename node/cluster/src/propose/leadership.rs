@@ -9,6 +9,7 @@
 //!
 //! A new leader knows nothing about earlier renewals, so it grants every incarnation a full lease.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,6 +58,8 @@ pub(crate) struct Leadership {
     entropy: Entropy,
     /// The highest feature level that this node agrees to.
     supported_level: u32,
+    /// The feature level that every node supports, even one that is down.
+    assured_level: u32,
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
@@ -129,7 +132,7 @@ impl Leadership {
         replica: WholeReplica,
         settings: Settings,
         entropy: Entropy,
-        supported_level: u32,
+        levels: RangeInclusive<u32>,
     ) -> Self {
         Self {
             group: replica.group,
@@ -138,7 +141,8 @@ impl Leadership {
             replica,
             settings,
             entropy,
-            supported_level,
+            supported_level: *levels.end(),
+            assured_level: *levels.start(),
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             admission: GroupGrants::new(window),
@@ -572,7 +576,7 @@ impl Leadership {
         }
         let members = self.consensus.members().into_iter().map(|member| member.id);
         let common = self.lease_table.lock().common_level(members, producers);
-        let feature_level = common.min(self.supported_level);
+        let feature_level = common.max(self.assured_level).min(self.supported_level);
         if feature_level <= present {
             return None;
         }
