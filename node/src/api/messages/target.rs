@@ -34,7 +34,6 @@ pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
 /// Validates a selection of sockets. Protobuf cannot tell an empty list from an absent one, so both
 /// are errors.
 pub(crate) fn audience(all: bool, rooms: Vec<String>) -> Result<Audience, Refusal> {
-    check_names("rooms", &rooms)?;
     match (all, rooms.is_empty()) {
         (true, true) => Ok(Audience::Everyone),
         (false, false) => Ok(Audience::Rooms(rooms)),
@@ -50,16 +49,16 @@ pub(crate) fn audience(all: bool, rooms: Vec<String>) -> Result<Audience, Refusa
 /// Validates a target.
 pub(crate) fn target(target: Option<api::Target>) -> Result<Target, Refusal> {
     let api::Target { rooms, except, all } = target.unwrap_or_default();
+    check_names("rooms", &rooms)?;
     check_names("except", &except)?;
-    let count = rooms.len() + except.len();
-    let rooms = audience(all, rooms)?;
-    if count > limits::TARGET_NAMES_MAX {
+    if rooms.len() + except.len() > limits::TARGET_NAMES_MAX {
         let message = format!(
             "rooms and except must have at most {} names together",
             limits::TARGET_NAMES_MAX
         );
         return Err(Refusal::invalid(message));
     }
+    let rooms = audience(all, rooms)?;
     Ok(Target { rooms, except })
 }
 

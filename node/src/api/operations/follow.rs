@@ -1,6 +1,6 @@
 //! Streams a namespace's events and socket lifecycle records.
 
-use roomcast_proto::api::FollowRequest;
+use roomcast_proto::api::{FollowRequest, Target};
 use roomcast_types::limits;
 
 use super::{Operations, check_lengths, to_refusal};
@@ -27,8 +27,13 @@ impl Operations {
             "" => None,
             after => Some(messages::offset("after", after)?),
         };
+        let target = Target {
+            rooms: request.rooms,
+            except: Vec::new(),
+            all: request.all,
+        };
         let options = FollowOptions {
-            rooms: messages::audience(request.all, request.rooms)?,
+            rooms: messages::target(Some(target))?.rooms,
             after,
             events: request.events,
             lifecycle: request.lifecycle,
