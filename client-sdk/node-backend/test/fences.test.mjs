@@ -37,7 +37,7 @@ for (const [route, code] of [["close-namespaces", "namespace_closed"], ["begin-s
 }
 
 async function post([node], route, body) {
-  const request = { method: "POST", headers: { "content-type": "application/json", "roomcast-fields": "all" }, body: JSON.stringify(body) };
+  const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   return (await globalThis.fetch(`http://${node}/v1/${route}`, request)).json();
 }
 

@@ -66,8 +66,8 @@ func main() {
 	answers := must(api.EmitWithAck(ctx).EmitWithAck(question).Execute()).Answers
 	expect(len(answers) == 1 && answers[0].Args[0] == "hi", "an acknowledgement", answers)
 
-	status := must(api.Status(ctx).Node(1).RoomcastFields("all").Execute())
-	expect(status.NodeId == 1 && status.HasFeatureLevel(), "all fields of node 1", status)
+	status := must(api.Status(ctx).Node(1).Execute())
+	expect(status.NodeId == 1 && status.GetFeatureLevel() > 0, "all fields of node 1", status)
 	must(api.Problems(ctx).Execute())
 	must(api.Namespaces(ctx).Execute())
 

@@ -34,7 +34,7 @@ question = models.EmitWithAck(namespace="/chat", rooms=["lobby"], event="echo", 
 [answer] = expect(models.Answers, emit_with_ack.sync(client=api, body=question)).answers
 assert answer.args == ["hi"], answer
 
-node = expect(models.Status, status.sync(client=api, node=1, roomcast_fields=models.StatusRoomcastFields.ALL))
+node = expect(models.Status, status.sync(client=api, node=1))
 assert node.node_id == 1 and node.feature_level, node
 
 unknown = expect(models.Refused, status.sync(client=api, node=ABOVE_32_BITS))
