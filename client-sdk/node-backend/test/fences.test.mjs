@@ -72,31 +72,46 @@ test("an arriving namespace is reported and delays no other namespace", async (t
   await warned(/"\/arriving" have waited .* moving to this cell/, 2);
 });
 
-test("a full namespace is reported, and delays neither another namespace nor its own disconnect", async (t) => {
-  const cluster = await ownNodes(1, ["--memory-limit", "128MiB", "--backend-policies", "/unused=wait"]), { nodes } = cluster;
-  const [quiet, banned] = [await visitor(t, cluster, "/quiet"), await visitor(t, cluster, "/full")];
-  const adapter = await server(t, { nodes, channel: "/full" }), errors = [], warned = watchWaits(t);
-  await visitor(t, adapter);
-  // Each room takes memory. The state counts as full once it has rejected even the smallest events for some seconds.
-  let [rooms, next, acceptedAt] = [100, 0, Date.now()];
+let lastRoom = 0;
+
+/** Each room takes memory. The state counts as full once it has rejected even the smallest events for some seconds. */
+async function fill(nodes, namespace) {
+  let [rooms, acceptedAt] = [100, Date.now()];
   await until(async () => {
-    const publish = () => ({ namespace: "/full", event: "fill", rooms: Array.from({ length: rooms }, () => `user:${++next}`) });
+    const publish = () => ({ namespace, event: "fill", rooms: Array.from({ length: rooms }, () => `user:${++lastRoom}`) });
     const { outcomes = [] } = await post(nodes, "publish-batch", { publishes: Array.from({ length: rooms > 1 ? 50 : 500 }, publish) });
     if (outcomes[0]?.error?.reason !== "memory_full" || outcomes.some(({ ok }) => ok)) acceptedAt = Date.now();
     else if (Date.now() < acceptedAt + 3000) await sleep(300);
     else if (rooms > 1) [rooms, acceptedAt] = [1, Date.now()];
     else return true;
   }, 200_000);
+}
+
+test("a full namespace is reported, and delays neither another namespace nor its own disconnect", async (t) => {
+  const cluster = await ownNodes(1, ["--memory-limit", "128MiB", "--backend-policies", "/unused=wait"]), { nodes } = cluster;
+  const quiet = await visitor(t, cluster, "/quiet");
+  let banned = await visitor(t, cluster, "/full");
+  const adapter = await server(t, { nodes, channel: "/full" }), errors = [], warned = watchWaits(t);
+  await visitor(t, adapter);
+  await fill(nodes, "/full");
   const emitter = new Emitter({ nodes, onError: ({ code, event }) => errors.push([code, event]) });
   t.after(() => emitter.outbox.stop());
   // This event needs more memory than the smallest ones, so it does not fit if a few bytes become free.
-  emitter.of("/full").to(Array.from({ length: 900 }, (_, index) => `new:${index}`)).emit("waits");
+  const emitLarge = () => emitter.of("/full").to(Array.from({ length: 900 }, () => `new:${++lastRoom}`)).emit("waits");
+  emitLarge();
   for (let count = 0; count < 5000; count++) adapter.io.emit("waits");
   await warned(/"\/full" have waited .*memory_full/, 2);
   emitter.of("/quiet").emit("arrives");
   await until(() => quiet.names.includes("arrives"));
-  emitter.of("/full").in(banned.id).disconnectSockets();
-  await emitter.close();
-  await until(() => banned.disconnected && errors.length);
+  for (let round = 1; ; round++) {
+    emitter.of("/full").in(banned.id).disconnectSockets();
+    await emitter.close();
+    await until(() => banned.disconnected);
+    if (errors.length || round === 4) break;
+    // The group has measured the other groups' memory again, and found space for the event.
+    banned = await visitor(t, cluster, "/full");
+    await fill(nodes, "/full");
+    emitLarge();
+  }
   assert.deepEqual(errors, [["memory_full", "waits"]]);
 });
