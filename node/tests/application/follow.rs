@@ -13,6 +13,7 @@ use roomcast::{
     Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError,
     ServeConfig, Server, Socket, What,
 };
+use roomcast_client::Args;
 use roomcast_proto::offset::Offset;
 use serde_json::json;
 use tempfile::TempDir;
@@ -373,7 +374,12 @@ async fn the_event_stream_has_no_gaps_or_duplicates_while_nodes_restart() {
     for round in 0..2 {
         for number in 0..9 {
             let person = Person::join(nodes.server(number % 3), &format!("p{number}")).await;
-            person.ask("join", format!("r{}", number % 2)).await;
+            // A disk that stalls for the short lease costs the connection. The client then resumes.
+            let room = || Args::new().json(json!(format!("r{}", number % 2)));
+            let join = || person.socket.emit_with_ack("join", room(), LIMIT);
+            if join().await.is_err() {
+                join().await.expect("it joins after the resume");
+            }
             people.push(person);
         }
         // The node's sockets disconnect and expire.
