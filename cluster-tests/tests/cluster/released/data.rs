@@ -13,7 +13,7 @@ use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::wire::{BINARY, Packet, Wire, hex};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{RELEASES, released};
 
@@ -370,18 +370,14 @@ async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
             .start_as(node, &spec, &Role::of(&spec, node))
             .unwrap();
     }
-    let has_level = async {
-        for group in 0..4 {
-            let label = format!("group=\"{group}\"");
-            let level = |text: &str| http::metric(text, "roomcast_feature_level", &[&label]);
-            while level(&cluster.metrics(0).await) < 11.0 {
-                sleep(Duration::from_millis(50)).await;
-            }
-        }
-    };
     cluster.wait_ready(0).await.unwrap();
-    let raised = timeout(LATER, has_level).await;
-    raised.expect("the cluster serves with the rules of level 10");
+    // Each of the four groups has level 11, on both nodes.
+    let is_raised = |sums: &[f64]| sums.iter().all(|sum| *sum >= 44.0);
+    let raised = cluster.wait_metric(("roomcast_feature_level", &[]), is_raised);
+    let raised = timeout(LATER, raised).await;
+    raised
+        .expect("the cluster serves with the rules of level 10")
+        .unwrap();
 
     // The late member catches up. The checks need development mode, because they have no tokens.
     cluster

@@ -6,8 +6,7 @@
 pub(crate) mod rosters;
 pub(crate) mod streams;
 
-use std::ops::Deref;
-use std::ops::RangeInclusive;
+use std::ops::{Deref, RangeInclusive};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
