@@ -19,7 +19,6 @@ ROOT = HERE.parent.parent
 HOME = ROOT / "README.md"
 INDEX = ROOT / "docs/README.md"
 # A page with this title only forwards the links that a release prints.
-MOVED = "# This page has moved"
 
 IMAGES = {".png", ".svg"}
 # The front matter of a page that is in neither the navigation nor the search index.
@@ -106,7 +105,7 @@ def stage(folder: Path) -> list[str]:
     problems = [
         f"{page.relative_to(ROOT)} is missing from docs/README.md"
         for page in manual
-        if page not in listed and not page.read_text("utf-8").startswith(MOVED)
+        if page not in listed
     ]
     pending = [HOME, *manual]
 
