@@ -94,7 +94,7 @@ include $(patsubst %,.ci/make/%.mk,examples lint test browser search bench insta
 
 ##@ Main targets
 
-.PHONY: help run example build check fix generate test test-ci cluster sim bench docs examples verify release unit
+.PHONY: help run example build check fix generate test test-ci cluster sim bench docs
 
 help:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -137,7 +137,7 @@ cluster: test-programs interop ## Tests with real nodes, real clients and kill -
 	@$(RUST_TESTS) anyCluster $(ONLY)
 
 sim: sim-program ## Simulate a cluster with faults; SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
-	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(DAMAGE:%=--damage) $(KEEP_GOING:%=--keep-going)
+	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(DAMAGE:%=--damage) $(MIGRATION:%=--migration) $(KEEP_GOING:%=--keep-going)
 
 bench: $(if $(GUIDED),static bench-program,bench-binaries) $(VENV)/nats $(if $(PEERS),peers) ## Run the benchmarks; ONLY=rooms selects, PEERS=1 adds other servers, JSON=1 prints JSON
 	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(VENV)/bin/nats-server \
@@ -145,10 +145,3 @@ bench: $(if $(GUIDED),static bench-program,bench-binaries) $(VENV)/nats $(if $(P
 
 docs: $(VENV)/ready ## Build the documentation site, with search, in dist/site
 	@$(VENV)/bin/python -B $(SITE)/build.py $(DIST)/site
-
-# Earlier names, which stay out of the help.
-examples: test-manual
-verify: lint-all
-release: bench-binaries
-unit: script-tests
-	$(UNIT)

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster::{Node, Options, one_node};
-use roomcast::engine::EngineConfig;
-use roomcast::state::Settings;
 use roomcast_cluster_tests::client::Client;
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSocket, ExternalSpec};
+use roomcast_engine::EngineConfig;
+use roomcast_state::Settings;
 use serde_json::{Map, Value, json};
 
 const SOON: Duration = Duration::from_secs(20);

@@ -15,21 +15,21 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use clap::Parser;
-use roomcast::adapter::{Adapter, Start};
-use roomcast::engine::{
+use roomcast::internal::{
+    ClientPort, ClientPortParts, Clients, Cors, Door, HttpSettings, Readiness, listener,
+};
+use roomcast::socketio::{
+    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Recovery, Rejection, Socket,
+};
+use roomcast_cluster::{Cluster, Startup};
+use roomcast_engine::wire::WireOptions;
+use roomcast_engine::{
     Acceptor, CloseReason, Engine, EngineConfig, Frames, Handler as SessionHandler, Handshake,
     Message, Refused, SessionHandle,
 };
-use roomcast::ids::Entropy;
-use roomcast::raft;
-use roomcast::server::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener};
-use roomcast::shutdown::Tasks;
-use roomcast::socketio::{
-    Ack, Admission, Clients, ConnectRequest, Door, Event, Handler, Namespaces, Recovery, Rejection,
-    Socket,
-};
-use roomcast::state::Settings;
-use roomcast_engine::wire::WireOptions;
+use roomcast_platform::shutdown::Tasks;
+use roomcast_state::Settings;
+use roomcast_types::ids::Entropy;
 
 /// The limit for both sessions and HTTP connections.
 const CONNECTIONS_MAX: usize = 1000;
@@ -129,11 +129,11 @@ pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
 }
 
 /// Starts a single-node cluster and waits until it accepts sockets.
-async fn adapter(data_dir: &Path) -> Result<Arc<Adapter>, Box<dyn Error>> {
+async fn adapter(data_dir: &Path) -> Result<Arc<Cluster>, Box<dyn Error>> {
     let peer = listener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
-    let mut start = Start::single_node(data_dir, peer);
-    start.consensus.on_fatal = raft::exit_process();
-    let adapter = Adapter::start(start).await?;
+    let mut start = Startup::single_node(data_dir, peer);
+    start.consensus.on_fatal = roomcast_raft::exit_process();
+    let adapter = Cluster::join(start).await?;
     while !adapter.has_lease() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

@@ -29,9 +29,8 @@
 //!
 //! # Stability
 //!
-//! The documented items are the supported API; `node/api.txt` lists them. Hidden items are
-//! internal. Those that an earlier release documented keep working, but new programs should not
-//! use them. ARCHITECTURE.md describes the internal modules and crates.
+//! The documented items are the supported API; `node/api.txt` lists them. ARCHITECTURE.md
+//! describes the internal modules and crates.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::disallowed_methods))]
@@ -48,9 +47,10 @@ mod backup;
 pub mod cli;
 #[doc(hidden)]
 pub mod client_port;
-mod compat;
 pub mod config;
 mod diagnostics;
+#[doc(hidden)]
+pub mod internal;
 mod kubernetes;
 pub mod pubsub;
 pub mod socketio;
@@ -61,8 +61,6 @@ mod testing;
 pub use app::{ServeError, Server, ServerBuilder};
 pub use auth::jwt;
 pub use cli::serve_config;
-#[doc(hidden)]
-pub use compat::*;
 pub use config::ServeConfig;
 pub use roomcast_engine::{Forbidden, Handshake};
 pub use socketio::{

@@ -1,4 +1,4 @@
-//! The `roomcast` binary. The commands are in `roomcast::cli`.
+//! The `roomcast` binary. The commands are in the module `cli` of the library.
 
 use std::ffi::{c_int, c_long};
 use std::process::ExitCode;
@@ -39,7 +39,7 @@ fn main() -> ExitCode {
         release: || mi_collect(true),
         keep_freed,
     });
-    roomcast::cli::main()
+    roomcast::internal::main()
 }
 
 #[cfg(test)]

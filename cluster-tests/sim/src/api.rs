@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request};
 use hyper_util::rt::TokioIo;
-use roomcast::api::NodeReport;
+use roomcast::internal::NodeReport;
 use roomcast_platform::edge::TcpStream;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
@@ -19,7 +19,7 @@ use crate::world::{pick, random_ms};
 
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any command of the API takes.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);

@@ -16,7 +16,6 @@ use crate::backup::{member, resumed};
 use crate::old_disk::{copy, publish};
 
 const SOON: Duration = Duration::from_secs(20);
-const LEVEL_MAX: &str = "--feature-level-max";
 
 fn spec(nodes: usize) -> ClusterSpec {
     ClusterSpec::new(nodes)
@@ -133,15 +132,15 @@ async fn a_majority_of_copies_starts_an_epoch_although_one_disk_has_missed_event
 }
 
 #[tokio::test]
-async fn a_marker_reports_a_rollback_in_place_and_the_epoch_waits_for_its_level() {
-    let spec = spec(1).node_flag(0, LEVEL_MAX, "8");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
+async fn a_marker_reports_a_rollback_in_place() {
+    let mut cluster = Cluster::start(&spec(1)).await.unwrap();
     let within = reader_of(&cluster, "kept").await;
     take_copies(&mut cluster, 0..1);
     // The node continues on the copy, so that the original files return as from a volume snapshot.
     let dir = cluster.data_dir(0);
     fs::rename(&dir, dir.with_extension("snapshot")).unwrap();
     fs::rename(dir.with_extension("copy"), &dir).unwrap();
+    fs::write(dir.join("newest"), "").unwrap();
     start(&mut cluster, 0..1).await;
     let beyond = read_on(&cluster, &within).await;
     assert_eq!(last_offset(&beyond).epoch, last_offset(&within).epoch);
@@ -150,9 +149,6 @@ async fn a_marker_reports_a_rollback_in_place_and_the_epoch_waits_for_its_level(
     fs::remove_dir_all(&dir).unwrap();
     fs::rename(dir.with_extension("snapshot"), &dir).unwrap();
     fs::write(dir.join("rolled-back"), "").unwrap();
-    let args = cluster.nodes[0].args_mut();
-    let at = args.iter().position(|arg| arg == LEVEL_MAX).unwrap();
-    args.drain(at..at + 2);
     start(&mut cluster, 0..1).await;
     check_readers(&cluster, &within, &beyond).await;
 }

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use roomcast::limits::FOLLOW_MARK_EVERY;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::offset::Offset;
@@ -11,6 +10,7 @@ use roomcast_cluster_tests::session::Session;
 use roomcast_proto::api::api_client::ApiClient;
 use roomcast_proto::api::followed::What;
 use roomcast_proto::api::{FollowRequest, Followed};
+use roomcast_types::limits::FOLLOW_MARK_EVERY;
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 use tonic::Streaming;

@@ -14,13 +14,11 @@
 //! - `peers`: traffic between nodes that bypasses the Raft log.
 //! - `tasks`: background tasks.
 //! - `cluster`: assembles these parts.
-//! - `compat`: released items.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod cluster;
 mod command_error;
-pub mod compat;
 mod fanout;
 mod group;
 mod local;

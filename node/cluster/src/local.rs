@@ -30,6 +30,12 @@ impl LocalGroups {
             return Err(doubt);
         }
         for group in &self.groups {
+            if let Some(step) = group.replica.migration.awaited() {
+                return Err(format!(
+                    "group {} is upgrading its stored data, and waits for {step}",
+                    group.id
+                ));
+            }
             let is_leaderless = self.consensus.status(group.id).leader.is_none();
             if is_leaderless && !group.lease.is_fresh(limits::READY_WITHOUT_LEADER) {
                 return Err(format!("group {} has no known leader", group.id));

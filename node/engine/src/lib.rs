@@ -30,7 +30,6 @@
 //! - `sid`: session IDs.
 //! - `counters`: statistics.
 //! - `registry`: the node's open sessions, and draining.
-//! - `compat`: released items.
 //!
 //! The engine knows nothing about Socket.IO, rooms or Raft.
 
@@ -76,7 +75,6 @@ pub mod moving;
 
 pub mod sid;
 
-mod compat;
 pub mod counters;
 pub mod registry;
 

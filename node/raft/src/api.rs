@@ -20,7 +20,8 @@ pub trait StateMachine: Send + Sync + 'static {
     /// never fails.
     async fn apply(&self, entries: Vec<Committed>);
     /// Returns an immutable view of the current state. This is cheap and never blocks apply.
-    fn freeze(&self) -> Box<dyn FrozenState>;
+    /// Returns `None` while the state has no encoding, which postpones snapshots and comparisons.
+    fn freeze(&self) -> Option<Box<dyn FrozenState>>;
     /// Replaces the state with a snapshot. No effects are reported for its contents.
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError>;
     /// Like [`Self::restore`], but loads the snapshot only when it is needed.
@@ -371,6 +372,9 @@ pub enum SnapshotError {
     /// The disk is full, or the process has no free file descriptor.
     #[error("the disk has no room for a snapshot")]
     NoRoom,
+    /// See [`StateMachine::freeze`].
+    #[error("the group has not been bootstrapped or upgraded yet")]
+    TooEarly,
     /// The node is shutting down, or the group has failed.
     #[error("the group is stopped")]
     Stopped,

@@ -279,6 +279,9 @@ impl RaftGroup {
 
     /// Creates a snapshot that covers at least the applied entries, and returns its last index.
     pub(crate) async fn snapshot(&self) -> Result<u64, SnapshotError> {
+        if self.state.freeze().is_none() {
+            return Err(SnapshotError::TooEarly);
+        }
         let wanted = self.applied();
         let deadline = Instant::now() + self.snapshot_timeout;
         let skipped = self.snapshots.skipped();

@@ -31,7 +31,6 @@
 //! - `consensus`: [`Consensus`], the handle to all groups.
 //! - `history`: reads and backfills entries from other members.
 //! - `absence`: establishes that no member has an entry.
-//! - `compat`: released items.
 //!
 //! A proposal goes from [`Consensus::propose`] to openraft, which writes it to
 //! `storage::log_store` and replicates it through `network::client`. After the commit,
@@ -45,7 +44,6 @@
 mod absence;
 mod api;
 mod catch_up;
-mod compat;
 mod consensus;
 mod convert;
 mod divergence;

@@ -1,22 +1,9 @@
 //! Starts the server log of an application that embeds a node. It also warns about unknown
 //! `ROOMCAST_` variables, because a configuration that the application builds cannot list them.
 
-use roomcast_platform::logging::{self, LogError};
+use roomcast_platform::logging;
 
 use crate::config::{Warning, variable_warnings};
-
-/// Writes the server log to stderr as text.
-///
-/// # Errors
-/// When `ROOMCAST_LOG` is not a valid log filter.
-///
-/// # Panics
-/// When the process already has a `tracing` subscriber.
-pub fn start_log() -> Result<(), LogError> {
-    logging::start_log()?;
-    warn_about_unknown_variables();
-    Ok(())
-}
 
 /// Starts the server log unless the application has installed its own subscriber.
 pub(super) fn start_log_if_none() {

@@ -413,8 +413,8 @@ fn cluster_startup(
         snapshot_every_entries: edge::tuned("snapshot_entries", config.raft.snapshot_every_entries),
         settings: config.cluster.to_proto(),
         outside,
-        supported_level: config.raft.feature_level_max.unwrap_or(FEATURE_LEVEL),
-        assured_level: config.assured_level(),
+        supported_level: (config.raft.feature_level_max)
+            .unwrap_or(edge::tuned("feature_level", FEATURE_LEVEL.into()) as u32),
         has_application,
         parser: config.engine.parser,
         entropy,

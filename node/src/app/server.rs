@@ -162,7 +162,7 @@ impl ServerBuilder {
     }
 
     /// Leaves logging setup to the application. By default, [`ServerBuilder::start`] logs to stderr
-    /// like [`crate::process::start_log`], unless a `tracing` subscriber is already installed. A
+    /// like `roomcast serve`, unless a `tracing` subscriber is already installed. A
     /// subscriber cannot be installed after that.
     pub fn without_log(mut self) -> Self {
         self.without_log = true;

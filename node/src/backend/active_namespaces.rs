@@ -86,8 +86,8 @@ async fn learn_group(hub: &Hub, group: &Group) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::{BackendSettings, Backends};
-    use crate::config::{BackendConfig, Policy};
+    use crate::backend::{Backends, HubSettings};
+    use crate::config::{NodeConfig, Policy};
     use crate::pubsub::Pubsub;
     use crate::socketio::Namespaces;
     use crate::socketio::testing::Node;
@@ -99,20 +99,15 @@ mod tests {
         let mut client = node.client().await;
         client.send("40/chat,").await;
         assert!(client.next().await.starts_with("40/chat,"));
-        let settings = |start_grace| BackendSettings {
-            config: BackendConfig {
-                policies: Vec::new(),
-                wait: Duration::from_secs(10),
-                call_timeout: Duration::from_secs(10),
-            },
+        let settings = HubSettings {
+            config: NodeConfig::defaults().backends,
             policy: Policy::Wait,
-            start_grace,
+            start_grace: Duration::from_millis(1),
             builtin: Arc::new(Pubsub::default()),
+            terminates_tls: false,
         };
-        let backends = Backends::start(
-            Arc::clone(&node.cluster),
-            settings(Duration::from_millis(1)),
-        );
+        let cluster = Arc::clone(&node.cluster);
+        let backends = Backends::start_with_policy(cluster, settings, Arc::new(|_| false));
         let namespaces = backends.open(Namespaces::closed());
         sleep(Duration::from_millis(10)).await;
         let is_open = |name| namespaces.find(name).is_some();

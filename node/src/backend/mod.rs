@@ -19,7 +19,6 @@
 //! - `call`: makes one call to a backend.
 //! - `executor`: runs a backend's operations.
 //! - `backend_events`: events between the backends of a namespace.
-//! - `compat`: the released way to start this module.
 //! - `convert`: conversions to and from the stream's messages.
 //! - `call_table`: the open calls of one stream.
 //! - `budget`: the bytes that may wait in one direction of a stream.
@@ -42,7 +41,6 @@ mod budget;
 mod call;
 mod call_table;
 mod channels;
-mod compat;
 mod convert;
 mod description;
 mod discovery;
@@ -60,10 +58,6 @@ mod tunnel;
 pub(crate) mod webhook;
 
 pub use backends::Backends;
-pub use compat::BackendSettings;
 pub(crate) use handler::{BackendHandler, Routed};
 pub(crate) use hub::HubSettings;
 pub use service::BackendDoor;
-
-#[doc(hidden)]
-pub use crate::api::messages::BackendReport as BackendStatus;

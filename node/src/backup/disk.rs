@@ -186,6 +186,7 @@ fn read_group(node: &StoppedNode, group: GroupId) -> Result<StoredGroup, BackupE
             last = Some(command);
         }
     }
+    state.raise_offline();
     let needed = state.needed_entries();
     let lacking = node.lacking(group, &needed);
     if last.is_none()

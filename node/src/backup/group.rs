@@ -65,6 +65,7 @@ pub(super) fn read(
     if missing.len() as u64 != declared_missing {
         return Err(invalid("events are missing from the backup"));
     }
+    state.raise_offline();
     if !missing.is_empty() {
         state.lose_entries(&missing);
     }

@@ -22,7 +22,7 @@ use super::{BackupError, group};
 
 /// Part of the cluster's id. It changes whenever the same backup yields a different state, so that
 /// nodes restored by incompatible builds never form one cluster.
-const RESTORE_VERSION: u32 = 3;
+const RESTORE_VERSION: u32 = 4;
 
 /// Describes the new cluster.
 #[derive(Debug, Clone)]

@@ -22,7 +22,6 @@
 //! - `fences`: reads and changes a cell's fences.
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
-//! - `compat`: entry points that released versions made public.
 //!
 //! The tests also generate the manual's reference of commands and settings.
 //!
@@ -35,7 +34,6 @@ pub(crate) mod api_client;
 mod backup;
 pub(crate) mod check;
 mod client;
-pub(crate) mod compat;
 mod completions;
 mod config;
 pub(crate) mod dev;
@@ -64,20 +62,26 @@ use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
 
 use clap::{FromArgMatches, Subcommand};
-pub use compat::serve_config;
 use roomcast_platform::logging::{LogError, flush_log, with_causes};
 use roomcast_platform::printable;
 use runtime::{block_on, run_service};
+pub use serve::serve_config;
 pub use settings::sources;
 
-#[doc(hidden)]
-pub use self::{
-    check::CheckCommandError as Unwell,
-    compat::{alerts, check, policy, recover, restore, token},
-    policy::PolicyError,
-    token::TokenError,
-};
 use crate::config::ConfigErrors;
+
+/// Runs `roomcast restore` or `roomcast recover` in this process, and returns the text to print.
+/// The simulation needs that, because its disks exist only there.
+///
+/// # Errors
+/// The line is another command, or the command failed.
+pub fn run_offline(line: impl IntoIterator<Item = String>) -> Result<String, Failure> {
+    match Command::from_arg_matches(&command().try_get_matches_from(line)?)? {
+        Command::Restore(args) => restore::run(&args),
+        Command::Recover(args) => recover::run(&args),
+        _ => Err("the command needs a running node".into()),
+    }
+}
 
 /// The error of any command.
 type Failure = Box<dyn std::error::Error + Send + Sync>;

@@ -242,7 +242,8 @@ mod tests {
         let line = ["roomcast", "policy", "check"].iter().chain(flags);
         let matches = crate::cli::command().try_get_matches_from(line).unwrap();
         let (_, matches) = matches.subcommand().unwrap();
-        crate::cli::policy(matches).map_err(|error| error.to_string())
+        super::run(&clap::FromArgMatches::from_arg_matches(matches).unwrap())
+            .map_err(|error| error.to_string())
     }
 
     #[test]

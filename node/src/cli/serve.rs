@@ -9,7 +9,7 @@ use super::{Failure, run_service};
 use crate::app::Server;
 use crate::app::logging::warn_about_unknown_variables;
 use crate::config::keys::{FILE_KEY, KEYS, Section};
-use crate::config::{ConfigErrors, NodeConfig};
+use crate::config::{ConfigErrors, NodeConfig, ServeConfig};
 
 const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
     nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
@@ -23,6 +23,18 @@ To start a single node for development, with the demo page at http://127.0.0.1:3
 
 To start three nodes behind a load balancer instead, run `roomcast dev`.
 For production, see docs/guides/cluster.md and `roomcast serve --help`.";
+
+/// Reads the configuration of an application that embeds a node.
+///
+/// The application accepts the same flags, variables and file as `roomcast serve`. An unknown flag
+/// or `--help` exits the process.
+///
+/// # Errors
+/// Returns all configuration errors at once.
+pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
+    let matches = <Args as clap::Args>::augment_args(clap::Command::new("serve")).get_matches();
+    ServeConfig::check(settings::sources(&matches))
+}
 
 /// None of the required settings was given.
 #[derive(Debug, thiserror::Error)]

@@ -12,9 +12,6 @@ use super::{Mode, NodeConfig, Policy};
 use crate::auth::policy::has_placeholder;
 use crate::auth::tokens::is_safe_source;
 
-/// Lower feature levels lack rules that keep users apart and that end permissions.
-const PRODUCTION_LEVEL_MIN: u32 = 11;
-
 struct Mistake {
     flag: &'static str,
     /// The other settings that are involved. If one of them is invalid, its error is enough.
@@ -66,7 +63,6 @@ impl NodeConfig {
             self.key_set_without_tls(),
             self.builtin_without_policy(),
             self.locked_admin_ui(),
-            self.unsafe_feature_level(),
             self.retention_below_one_event(),
         ];
         let patterns = self.patterns().into_iter().filter_map(of_pattern);
@@ -110,26 +106,6 @@ impl NodeConfig {
         let others = &["mode", "api-token-file"];
         (self.observing.admin_ui.is_some() && is_locked)
             .then(|| Mistake::new("admin-ui", others, problem, "api-token-file as well"))
-    }
-
-    /// The feature level that a cluster takes without waiting for its members. No older build can
-    /// connect to this one, and only development mode can hold a lower level.
-    pub(crate) fn assured_level(&self) -> u32 {
-        match self.mode {
-            Mode::Production => PRODUCTION_LEVEL_MIN,
-            Mode::Development => 0,
-        }
-    }
-
-    fn unsafe_feature_level(&self) -> Option<Mistake> {
-        let level = self.raft.feature_level_max?;
-        (level < self.assured_level()).then(|| {
-            let problem = format!(
-                "is {level}, which would disable the security rules of level {PRODUCTION_LEVEL_MIN}"
-            );
-            let expected = "no value, so remove the setting";
-            Mistake::new("feature-level-max", &["mode"], problem, expected)
-        })
     }
 
     /// Finds a size whose unit is missing or wrong.

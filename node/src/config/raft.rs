@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use roomcast_state::{FEATURE_LEVEL, Feature};
+use roomcast_state::{FEATURE_LEVEL, SERVED_LEVEL_MIN};
 use roomcast_types::limits;
 
 use super::reader::{Reader, number};
@@ -26,7 +26,7 @@ impl RaftSection {
     pub(super) fn read(reader: &mut Reader) -> Self {
         let rates = limits::TRANSFER_BYTES_PER_SECOND_MIN..=1 << 40;
         let round_trips = Duration::from_millis(1)..=limits::PEER_ROUND_TRIP_MAX;
-        let levels = Feature::Backends.level().into()..=FEATURE_LEVEL.into();
+        let levels = SERVED_LEVEL_MIN.into()..=FEATURE_LEVEL.into();
         let level = |text: &str| number(text, &levels).map(|level| level as u32);
         Self {
             groups: reader.small("groups", 1..=256),

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_cluster::Cluster;
-use roomcast_cluster::compat::Start;
+use roomcast_cluster::{Cluster, Startup};
 use roomcast_engine::WebSocketConnection;
 use roomcast_engine::{Acceptor, Engine, EngineConfig, Handshake};
 use roomcast_engine::{OutboxLimits, SessionHandle, Sid};
@@ -60,7 +59,7 @@ impl Node {
     /// Like `start`, with other settings of the cluster.
     pub(crate) async fn start_adjusted(
         namespaces: Namespaces,
-        adjust: impl FnOnce(&mut Start),
+        adjust: impl FnOnce(&mut Startup),
     ) -> Self {
         Self::start_as(namespaces, EngineConfig::standard(), adjust).await
     }
@@ -68,12 +67,12 @@ impl Node {
     async fn start_as(
         namespaces: Namespaces,
         config: EngineConfig,
-        adjust: impl FnOnce(&mut Start),
+        adjust: impl FnOnce(&mut Startup),
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let entropy = Entropy::from_seed(1);
-        let mut start = Start::single_node(dir.path(), peer);
+        let mut start = Startup::single_node(dir.path(), peer);
         start.consensus.groups = 1;
         start.settings.event_bytes_max = EVENT_BYTES_MAX as u32;
         start.entropy = entropy.clone();
@@ -85,7 +84,7 @@ impl Node {
             install_snapshot: LIMIT,
         };
         adjust(&mut start);
-        let cluster = Cluster::start(start).await.unwrap();
+        let cluster = Cluster::join(start).await.unwrap();
         let clients = Clients::new(Arc::clone(&cluster), namespaces, EVENT_BYTES_MAX);
         let door = Arc::new(Door::default());
         door.unlock(clients);

@@ -22,7 +22,7 @@
 //! - `collections`, `eviction`: persistent collections, and the queue that evicts fairly.
 //! - `invariant`: the result of a check.
 //!
-//! `public` and `compat` have the released forms of events, settings and effects.
+//! `public` has the forms in which applications see events and settings.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
 //! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply_entry`]
@@ -38,7 +38,6 @@
 
 mod access;
 mod collections;
-pub mod compat;
 mod effects;
 mod eviction;
 mod features;
@@ -68,7 +67,7 @@ pub use effects::{
     AckRequest, Effect, Event, ExpiredSession, JoinOutcome, OpResult, RecentRequests, Recipients,
     Refusal, ResumeRefusal, Source, SubscriberLimit, Verdict, WindowCuts,
 };
-pub use features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features};
+pub use features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features, SERVED_LEVEL_MIN};
 pub use fences::{FENCE_PATTERNS_MAX, Fence, FenceConflict, Fences, NamespaceStatus, SplitOrigin};
 pub use format::SnapshotError;
 pub use group::{

@@ -267,7 +267,7 @@ async fn operations_include_away_sessions_and_socket_data_is_replicated() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
     let eve = io.to("quiet").fetch_sockets().remove(0);
-    let id = roomcast::ids::SocketId::parse(&eve.id).expect("an id");
+    let id = roomcast_types::ids::SocketId::parse(&eve.id).expect("an id");
     io.set_data(id, json!({ "hat": "blue" }))
         .await
         .expect("written");

@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use roomcast::config::Sources;
-use roomcast::ids::SocketId;
-use roomcast::state::{LifecycleKind, LifecycleRecord};
 use roomcast::{
     Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError,
     ServeConfig, Server, Socket, What,
 };
 use roomcast_client::Args;
 use roomcast_proto::offset::Offset;
+use roomcast_state::{LifecycleKind, LifecycleRecord};
+use roomcast_types::ids::SocketId;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -480,12 +480,15 @@ async fn dropped_records_are_reported_as_a_gap_and_stream_consumers_are_limited(
     };
     assert_eq!(refused, OperationError::Overloaded);
     // Some of the consumers above are still open.
-    let free = roomcast::limits::FOLLOWERS_MAX - all.len();
+    let free = roomcast_types::limits::FOLLOWERS_MAX - all.len();
     assert!((1..5).contains(&free), "{free}");
     all.pop();
     mark(&mut nodes.follow(2, &everything)).await;
     let many = FollowOptions {
-        rooms: Audience::Rooms(vec!["r".to_owned(); roomcast::limits::FOLLOW_ROOMS_MAX + 1]),
+        rooms: Audience::Rooms(vec![
+            "r".to_owned();
+            roomcast_types::limits::FOLLOW_ROOMS_MAX + 1
+        ]),
         ..everything
     };
     assert_eq!(

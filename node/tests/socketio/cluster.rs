@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast::adapter::{Adapter, Start};
-use roomcast::engine::{DrainPace, Engine, EngineConfig};
-use roomcast::raft::PeerAddress;
-use roomcast::server::{ClientPort, ClientPortParts, HttpSettings, Readiness, listener};
-use roomcast::shutdown::Tasks;
-use roomcast::socketio::{Clients, Door, Socket};
-use roomcast::state::Settings;
+use roomcast::internal::{
+    ClientPort, ClientPortParts, Clients, Door, HttpSettings, Readiness, listener,
+};
+use roomcast::socketio::Socket;
+use roomcast_cluster::{Cluster, Startup};
+use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_platform::shutdown::Tasks;
+use roomcast_raft::peers::PeerAddress;
+use roomcast_state::Settings;
 use roomcast_testkit::wire::{QUERY, Wire};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -51,7 +53,7 @@ impl Default for Options {
 
 /// One node.
 pub(crate) struct Node {
-    pub(crate) adapter: Arc<Adapter>,
+    pub(crate) adapter: Arc<Cluster>,
     pub(crate) port: ClientPort,
     pub(crate) app: App,
     _dir: TempDir,
@@ -65,12 +67,12 @@ impl Node {
         options: Options,
     ) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut start = Start::single_node(dir.path(), peer);
+        let mut start = Startup::single_node(dir.path(), peer);
         start.consensus.node_id = id;
         start.consensus.initial_cluster = cluster;
         start.settings = options.settings.to_command();
         let entropy = start.entropy.clone();
-        let adapter = Adapter::start(start).await.unwrap();
+        let adapter = Cluster::join(start).await.unwrap();
         let app = App::default();
         let event_bytes_max = options.settings.event_bytes_max as usize;
         let clients = Clients::new(Arc::clone(&adapter), app.namespaces(), event_bytes_max);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roomcast::engine::EngineConfig;
+use roomcast_engine::EngineConfig;
 use roomcast_testkit::wire::Wire;
 
 use crate::cluster::{Options, one_node};

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use roomcast::adapter::{Adapter, Start};
-use roomcast::engine::{DrainPace, Engine, EngineConfig};
-use roomcast::server::{ClientPort, ClientPortParts, Readiness, listener};
-use roomcast::shutdown::Tasks;
+use roomcast::internal::{ClientPort, ClientPortParts, Clients, Door, Readiness, listener};
 use roomcast::socketio::{
-    Ack, Admission, Clients, ConnectRequest, Door, Event, Handler, Namespaces, Rejection, Socket,
-    Target,
+    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Rejection, Socket, Target,
 };
 use roomcast_client::{Args, Client, ClientOptions, Connected, Inbox, Notice, SocketOptions};
+use roomcast_cluster::{Cluster, Startup};
+use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_platform::shutdown::Tasks;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -159,7 +158,7 @@ impl Readiness for Always {
 
 /// A one-node cluster with an application on `/app`.
 struct Node {
-    adapter: Arc<Adapter>,
+    adapter: Arc<Cluster>,
     port: ClientPort,
     url: String,
     seen: mpsc::Receiver<String>,
@@ -171,10 +170,10 @@ impl Node {
         let dir = tempfile::tempdir().expect("a directory");
         let loopback = ([127, 0, 0, 1], 0).into();
         let peer = listener::bind(loopback).expect("a port");
-        let mut start = Start::single_node(dir.path(), peer);
+        let mut start = Startup::single_node(dir.path(), peer);
         start.consensus.groups = 2;
         let entropy = start.entropy.clone();
-        let adapter = Adapter::start(start).await.expect("it starts");
+        let adapter = Cluster::join(start).await.expect("it starts");
         let (sender, seen) = mpsc::channel(1000);
         let namespaces = Namespaces::closed().open("/app", App { seen: sender });
         let clients = Clients::new(Arc::clone(&adapter), namespaces, 1_000_000);
@@ -184,7 +183,7 @@ impl Node {
             engine: Arc::new(Engine::new(1, EngineConfig::standard(), entropy, door)),
             readiness: Arc::new(Always),
             owners: None,
-            http: roomcast::server::HttpSettings::standard(),
+            http: roomcast::internal::HttpSettings::standard(),
             extra: None,
             sessions_max: 100,
             http_connections_max: 100,

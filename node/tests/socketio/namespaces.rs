@@ -1,6 +1,6 @@
 //! Tests connects to known, unknown and dynamic namespaces, and the limit on their number.
 
-use roomcast::state::Settings;
+use roomcast_state::Settings;
 
 use crate::cluster::{Options, one_node};
 
@@ -97,7 +97,7 @@ async fn rejected_and_left_namespaces_do_not_count_towards_the_connection_limit(
             .await;
         wire.send(&format!("41{name},")).await;
     }
-    let names: Vec<usize> = (0..roomcast::limits::NAMESPACES_PER_SESSION_MAX).collect();
+    let names: Vec<usize> = (0..roomcast_types::limits::NAMESPACES_PER_SESSION_MAX).collect();
     for some in names.chunks(32) {
         for number in some {
             wire.send(&format!("40/room-{number},")).await;

@@ -3,7 +3,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "this is an application")]
 
-use roomcast::state::Settings;
+use roomcast_state::Settings;
 use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
 
@@ -187,7 +187,9 @@ async fn a_client_can_end_its_durable_subscription() {
     assert!(
         node.adapter.groups()[0]
             .view()
-            .session_by_id(&roomcast::ids::SocketId::parse(first["sid"].as_str().unwrap()).unwrap())
+            .session_by_id(
+                &roomcast_types::ids::SocketId::parse(first["sid"].as_str().unwrap()).unwrap()
+            )
             .is_none()
     );
     let (_wire, anew) = node.connect(MAIL).await;

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use roomcast::api::NodeReport;
+use roomcast::internal::NodeReport;
 use tokio::time::sleep;
 
 use crate::api;

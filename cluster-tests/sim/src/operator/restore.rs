@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use roomcast::cli;
+use roomcast::internal::run_offline;
 use roomcast_platform::edge;
 use serde_json::json;
 use tokio::time::sleep;
@@ -207,16 +207,7 @@ pub(super) async fn command(name: &'static str, arguments: Vec<String>) -> Resul
         .map(str::to_owned)
         .into_iter()
         .chain(arguments);
-    let matches = cli::command()
-        .try_get_matches_from(line)?
-        .remove_subcommand();
-    let (_, matches) = matches.expect("the line names a command");
-    let run = if name == "restore" {
-        cli::restore
-    } else {
-        cli::recover
-    };
-    edge::spawn_blocking(move || run(&matches)).await?
+    edge::spawn_blocking(move || run_offline(line)).await?
 }
 
 /// Reads the last entry of each group from the table that `roomcast restore` prints.

@@ -1,9 +1,11 @@
 //! Owns this node's Raft groups, and maps each namespace to its group.
 //!
 //! - `dispatcher`: handles incoming peer requests other than Raft's own.
+//! - `single`: a cluster of one member, for tests.
 //! - `startup`: starts consensus, the groups and the background tasks.
 
 mod dispatcher;
+mod single;
 pub(crate) mod startup;
 #[cfg(test)]
 mod tests;

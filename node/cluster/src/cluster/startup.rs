@@ -35,7 +35,7 @@ use crate::replica::updates::UpdateBudget;
 use crate::replica::{Applied, Holding, Replica};
 use crate::tasks::digest::Digests;
 use crate::tasks::erasure::Erasures;
-use crate::tasks::{backfill, expiries, leaders, renewal, retention, settings};
+use crate::tasks::{backfill, expiries, leaders, migration, renewal, retention, settings};
 
 /// The parameters of [`Cluster::join`].
 #[derive(Debug)]
@@ -55,8 +55,6 @@ pub struct Startup {
     pub outside: Outside,
     /// The highest feature level that this node agrees to.
     pub supported_level: u32,
-    /// The feature level that every node of the cluster supports, even one that is down.
-    pub assured_level: u32,
     /// Whether an application runs on this node. It reads the whole state synchronously.
     pub has_application: bool,
     /// The packet encoding that this node's clients use.
@@ -124,7 +122,7 @@ impl Cluster {
         let address = address.filter(|_| consensus.is_gateway());
         let setup = GroupSetup {
             expiries,
-            levels: start.assured_level..=start.supported_level,
+            supported_level: start.supported_level,
             node,
             address: address.unwrap_or_default(),
             replicas: replicas.into(),
@@ -184,6 +182,11 @@ impl Cluster {
         if let Some(stopped) = self.consensus().stopped()
             && let Some(replicas) = replicas.collect::<Option<Vec<_>>>()
         {
+            for group in self.groups() {
+                let migration =
+                    migration::run(self.consensus().clone(), Arc::clone(&group.replica));
+                edge::spawn(stopped.clone().run_until_cancelled_owned(migration));
+            }
             let retention = retention::run(
                 self.consensus().clone(),
                 replicas.clone(),

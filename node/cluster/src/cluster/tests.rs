@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::Cluster;
-use crate::compat::Start;
+use super::startup::Startup;
 use crate::propose::completion::Completion;
 use crate::tasks::erasure::Erasures;
 use crate::tasks::retention;
@@ -38,12 +38,12 @@ async fn start_groups(root: &Path, count: u64, groups: u32) -> Vec<Arc<Cluster>>
     }
     let starts = members.iter().zip(listeners).map(|(member, listener)| {
         let dir = root.join(member.id.to_string());
-        Cluster::start(Start {
+        Cluster::join(Startup {
             consensus: Config {
                 groups,
                 ..Config::small(member.id, &dir, members.clone())
             },
-            ..Start::single_node(&dir, listener)
+            ..Startup::single_node(&dir, listener)
         })
     });
     let started = timeout(Duration::from_secs(30), try_join_all(starts)).await;

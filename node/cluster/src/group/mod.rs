@@ -6,7 +6,7 @@
 pub(crate) mod rosters;
 pub(crate) mod streams;
 
-use std::ops::{Deref, RangeInclusive};
+use std::ops::Deref;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -106,8 +106,8 @@ pub(crate) struct GroupSetup {
     pub(crate) entropy: Entropy,
     pub(crate) requests: Arc<Requests>,
     pub(crate) expiries: Expiries,
-    /// The feature levels from the one that every node supports to the highest of this node.
-    pub(crate) levels: RangeInclusive<u32>,
+    /// The highest feature level that this node agrees to.
+    pub(crate) supported_level: u32,
 }
 
 impl GroupSetup {
@@ -119,7 +119,7 @@ impl GroupSetup {
             replica,
             self.settings.clone(),
             self.entropy.clone(),
-            self.levels.clone(),
+            self.supported_level,
         ))
     }
 }
@@ -440,7 +440,9 @@ impl Group {
     /// Whether this node's state keeps up with the group's log, and is the right one.
     pub(crate) fn follows_log(&self) -> bool {
         let consensus = &self.history.consensus;
-        consensus.takes_entries(self.id) && !consensus.has_diverged(self.id)
+        consensus.takes_entries(self.id)
+            && !consensus.has_diverged(self.id)
+            && self.replica.migration.awaited().is_none()
     }
 
     /// Whether the group's leader has no disk space for new events. If another node leads, this is

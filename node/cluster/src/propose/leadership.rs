@@ -1,15 +1,16 @@
 //! The duties of a group's leader in addition to Raft.
 //!
-//! The leader stamps commands with log time, bootstraps the log, and starts a new epoch after a
-//! rollback. It tracks the producers' leases in memory, and proposes ticks while a timer is due or
-//! the state has a backlog.
+//! The leader first opens the log: it bootstraps it, raises it to a served feature level, and
+//! starts a new epoch after a rollback. Until then it appends nothing else.
+//!
+//! The leader stamps commands with log time. It tracks the producers' leases in memory, and
+//! proposes ticks while a timer is due or the state has a backlog.
 //!
 //! While there is a backlog, the leader writes one tick at a time. After each tick it pauses for as
 //! long as the tick took, which leaves half of the time to clients and to slower nodes.
 //!
 //! A new leader knows nothing about earlier renewals, so it grants every incarnation a full lease.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use roomcast_proto::command::{
 };
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::{Feature, Features, GroupState};
+use roomcast_state::{GroupState, SERVED_LEVEL_MIN};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::{MutexGuard, Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -58,8 +59,6 @@ pub(crate) struct Leadership {
     entropy: Entropy,
     /// The highest feature level that this node agrees to.
     supported_level: u32,
-    /// The feature level that every node supports, even one that is down.
-    assured_level: u32,
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
@@ -132,7 +131,7 @@ impl Leadership {
         replica: WholeReplica,
         settings: Settings,
         entropy: Entropy,
-        levels: RangeInclusive<u32>,
+        supported_level: u32,
     ) -> Self {
         Self {
             group: replica.group,
@@ -141,8 +140,7 @@ impl Leadership {
             replica,
             settings,
             entropy,
-            supported_level: *levels.end(),
-            assured_level: *levels.start(),
+            supported_level,
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             admission: GroupGrants::new(window),
@@ -337,7 +335,8 @@ impl Leadership {
 
     /// Stamps commands, appends them and returns the last index. The caller holds the lock `order`.
     async fn append(&self, term: u64, commands: &[&Bytes]) -> Result<u64, ProposeError> {
-        if self.missing_epoch().is_some() && !commands.iter().all(|it| self.leads_to_epoch(it)) {
+        let is_open = self.replica.read(GroupState::is_served) && self.missing_epoch().is_none();
+        if !is_open && !commands.iter().all(|it| opens_log(it)) {
             return Err(ProposeError::NotLeader(None));
         }
         let elapsed = self.clock.lock().elapsed(term);
@@ -363,35 +362,6 @@ impl Leadership {
         let new = self.consensus.required_epoch(self.group)?;
         let is_begun = self.replica.read(|it| it.has_had_epoch(new.epoch));
         (!is_begun).then_some(new)
-    }
-
-    /// Whether a command may precede a missing epoch. If the feature level is too low for the
-    /// epoch, the nodes must first register and report their levels.
-    fn leads_to_epoch(&self, command: &Bytes) -> bool {
-        match Command::decode(command.clone()).ok().and_then(|it| it.body) {
-            Some(Body::NewEpoch(_) | Body::Founding(_)) => true,
-            Some(Body::Register(_) | Body::Detach(_) | Body::RaiseLevel(_)) => {
-                !self.replica.read(GroupState::features).has(Feature::Epochs)
-            }
-            _ => false,
-        }
-    }
-
-    /// Continues without a missing epoch if the group cannot reach the level that it needs.
-    fn waive_unsupported_epoch(&self, now: Duration, lease: Duration) {
-        let level = Feature::Epochs.level();
-        if Features::of_level(self.supported_level).has(Feature::Epochs)
-            && self.lease_table.lock().may_reach(level, now, lease)
-        {
-            return;
-        }
-        tracing::warn!(
-            group = self.group,
-            "the group continues from copies of its disks, but a new epoch needs feature level \
-             {level}: if the copies are old, offsets are reused and readers can miss \
-             events unknowingly"
-        );
-        self.consensus.waive_epoch(self.group);
     }
 
     /// Renews a lease, if this node leads and knows the incarnation. `level` is the feature level
@@ -507,8 +477,13 @@ impl Leadership {
             tracing::info!(group = self.group, "bootstrapping the group's Raft log");
             return Some(vec![encode(Body::Founding(self.bootstrap_command()))]);
         }
-        let missing_epoch = self.missing_epoch();
-        if let Some(new) = missing_epoch.filter(|_| view.features().has(Feature::Epochs)) {
+        if !view.is_served() {
+            // No member can lack this level, so the leader does not wait for those that are down.
+            tracing::info!(group = self.group, "upgrading the group's stored data");
+            probe!("raise of an old level proposed");
+            return Some(vec![encode_raise(SERVED_LEVEL_MIN)]);
+        }
+        if let Some(new) = self.missing_epoch() {
             tracing::warn!(
                 group = self.group,
                 shared_through = new.shared_through,
@@ -532,12 +507,13 @@ impl Leadership {
             let detach = |incarnation| encode(Body::Detach(Detach { incarnation }));
             return Some(expired.into_iter().map(detach).collect());
         }
-        if let Some(raise) = self.raise(view.feature_level(), &producers) {
-            return Some(vec![encode(Body::RaiseLevel(raise))]);
-        }
-        if missing_epoch.is_some() {
-            self.waive_unsupported_epoch(now, lease);
-            return None;
+        if let Some(level) = self.next_level(view.feature_level(), &producers) {
+            tracing::info!(
+                group = self.group,
+                feature_level = level,
+                "raising the feature level: every node supports it"
+            );
+            return Some(vec![encode_raise(level)]);
         }
         let ahead = self.clock.lock().elapsed(term);
         let log_time = view.log_time_us().saturating_add(ahead.as_micros() as u64);
@@ -549,7 +525,7 @@ impl Leadership {
     fn memory_limit(&self) -> Option<MemoryLimit> {
         let is_enabled = self
             .replica
-            .read(|state| state.epoch().is_some() && state.features().has(Feature::MemoryLimits));
+            .read(|state| state.epoch().is_some() && state.is_served());
         if !is_enabled || is_planted("state-ignores-memory-limit") {
             return None;
         }
@@ -570,23 +546,13 @@ impl Leadership {
     }
 
     /// The feature level to raise the group to, once every node supports a higher one.
-    fn raise(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<RaiseLevel> {
+    fn next_level(&self, present: u32, producers: &[(NodeId, Incarnation)]) -> Option<u32> {
         if present >= self.supported_level {
             return None;
         }
         let members = self.consensus.members().into_iter().map(|member| member.id);
         let common = self.lease_table.lock().common_level(members, producers);
-        let feature_level = common.max(self.assured_level).min(self.supported_level);
-        if feature_level <= present {
-            return None;
-        }
-        let group = self.group;
-        tracing::info!(
-            group,
-            feature_level,
-            "raising the feature level: every node supports it"
-        );
-        Some(RaiseLevel { feature_level })
+        Some(common.min(self.supported_level)).filter(|level| *level > present)
     }
 
     fn bootstrap_command(&self) -> Founding {
@@ -600,6 +566,19 @@ impl Leadership {
             feature_level: self.supported_level,
         }
     }
+}
+
+/// Whether a log that accepts no operations yet needs this command.
+fn opens_log(command: &Bytes) -> bool {
+    let body = Command::decode(command.clone()).ok().and_then(|it| it.body);
+    matches!(
+        body,
+        Some(Body::Founding(_) | Body::RaiseLevel(_) | Body::NewEpoch(_))
+    )
+}
+
+fn encode_raise(feature_level: u32) -> Bytes {
+    encode(Body::RaiseLevel(RaiseLevel { feature_level }))
 }
 
 fn encode_tick() -> Bytes {

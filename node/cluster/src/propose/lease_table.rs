@@ -11,8 +11,6 @@ use roomcast_types::ids::{Incarnation, NodeId};
 pub(crate) struct LeaseTable {
     /// The term in which the renewals were received.
     term: u64,
-    /// When this node began to lead in that term.
-    since: Duration,
     known: HashMap<Incarnation, Producer>,
 }
 
@@ -60,7 +58,6 @@ impl LeaseTable {
             // A new leader does not know earlier renewals, so every producer gets a full lease.
             *self = Self {
                 term,
-                since: now,
                 known: HashMap::new(),
             };
         }
@@ -79,12 +76,6 @@ impl LeaseTable {
             }
         }
         expired
-    }
-
-    /// Whether all nodes may still report `level` soon. It takes a lease to detach a dead gateway.
-    pub(crate) fn may_reach(&self, level: u32, now: Duration, lease: Duration) -> bool {
-        let is_older = |producer: &Producer| (1..level).contains(&producer.level);
-        !self.known.values().any(is_older) && now.saturating_sub(self.since) < lease * 3
     }
 
     /// The highest feature level that all members and registered gateways support; 0 until each of
@@ -107,17 +98,6 @@ impl LeaseTable {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn waiting_for_a_feature_level_ends_on_an_older_node_or_a_timeout() {
-        let (mut lease_table, lease) = (LeaseTable::default(), Duration::from_secs(5));
-        lease_table.expired(1, lease, lease, &[(1, 10), (2, 20)]);
-        lease_table.renew(10, lease, 9, 0);
-        assert!(lease_table.may_reach(9, lease * 3, lease));
-        assert!(!lease_table.may_reach(9, lease * 4, lease));
-        lease_table.renew(20, lease, 8, 0);
-        assert!(!lease_table.may_reach(9, lease, lease));
-    }
 
     #[test]
     fn the_feature_level_is_the_lowest_of_all_nodes_and_zero_if_a_member_is_down() {

@@ -10,6 +10,7 @@
 //! - `copy_memory`: bounds the sessions that a thin gateway holds.
 //! - `idle_streams`: wakes the streams that an entry concerns.
 //! - `losses`: reports the events that no member has any more.
+//! - `migration`: how far the state has come from a level that is only replayed.
 //! - `remote`: carries a read to another node, and its result back.
 //! - `shared`: values that concurrent reads share.
 //! - `updates`: a replica's recent updates, and the feeds that wait for them.
@@ -22,6 +23,7 @@ mod header;
 pub(crate) mod history;
 mod idle_streams;
 mod losses;
+pub(crate) mod migration;
 pub(crate) mod queries;
 pub(crate) mod remote;
 pub(crate) mod setting_changes;
@@ -59,6 +61,7 @@ use copy_memory::{CopyMemory, NoMemory};
 use header::HeaderCopy;
 use idle_streams::IdleStreams;
 use losses::Losses;
+use migration::Migration;
 use setting_changes::Changes;
 use updates::{UpdateBudget, Updates};
 
@@ -151,6 +154,7 @@ pub struct Replica {
     /// The value of [`Self::backfill_requests`] at which the log last had all retained events.
     backfilled: AtomicU64,
     losses: Opaque<parking_lot::Mutex<Losses>>,
+    pub(crate) migration: Migration,
     /// Which node last changed each of the group's settings.
     changes: Changes,
     /// The index of the last applied entry.
@@ -191,6 +195,7 @@ impl Replica {
             rechecks: AtomicU64::new(0),
             backfilled: AtomicU64::new(0),
             losses: Opaque::new(parking_lot::Mutex::default()),
+            migration: Migration::default(),
             changes: Changes::default(),
             applied: watch::Sender::new(0),
             ticked: Notify::new(),
@@ -383,6 +388,7 @@ impl Replica {
                 }
                 *self.state_bytes.lock() = state.state_bytes();
                 if entry.changes_header {
+                    self.migration.applied(state);
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
                 }
@@ -460,8 +466,9 @@ impl StateMachine for Replica {
         }
     }
 
-    fn freeze(&self) -> Box<dyn FrozenState> {
-        Box::new(Frozen(self.whole_view().expect(ONLY_EFFECTS)))
+    fn freeze(&self) -> Option<Box<dyn FrozenState>> {
+        let view = self.whole_view().expect(ONLY_EFFECTS);
+        view.is_served().then(|| Box::new(Frozen(view)) as _)
     }
 
     fn lacks_entries(&self) -> bool {
@@ -495,6 +502,7 @@ impl StateMachine for Replica {
             let mut current = self.state.write();
             // Under the lock, so that a task that this wakes reads the new settings.
             self.changes.restored(state.current_settings());
+            self.migration.restored(&state);
             self.idle_streams.lock().wake_all();
             let former = std::mem::replace(&mut *current, state.into());
             self.copy_header(&current);

@@ -43,8 +43,8 @@ impl Digests {
     }
 
     /// A digest at the current applied index or slightly later. Callers that wait for the lock
-    /// share a digest that was computed meanwhile. Returns `None` on a thin gateway, and if the
-    /// runtime is shutting down.
+    /// share a digest that was computed meanwhile. Returns `None` on a gateway, before the state
+    /// is served, and if the runtime is shutting down.
     pub(crate) async fn now(&self, group: &Arc<Group>) -> Option<Digest> {
         let wanted = group.replica.whole_view()?.position().index;
         let computing = Arc::clone(&self.computing).lock_owned().await;
@@ -54,7 +54,7 @@ impl Digests {
             return Some(last);
         }
         let (known, id) = (Arc::clone(&self.known), group.id as usize);
-        let view = group.replica.whole_view()?;
+        let view = group.replica.whole_view().filter(|it| it.is_served())?;
         let task = edge::spawn_blocking(move || {
             let digest = Digest {
                 index: view.position().index,

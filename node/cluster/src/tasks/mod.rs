@@ -1,6 +1,7 @@
 //! The background tasks of a node.
 //!
 //! - `acknowledge`: reports which events the clients have received.
+//! - `migration`: takes the snapshot after an old feature level has been raised.
 //! - `pinned`: pins events while a backup reads them.
 //! - `retention`: takes snapshots, purges the log and reclaims files.
 //! - `erasure`: schedules the removal of deleted and expired events from the disk.
@@ -19,6 +20,7 @@ pub(crate) mod erasure;
 pub(crate) mod expiries;
 pub(crate) mod grace;
 pub(crate) mod leaders;
+pub(crate) mod migration;
 pub(crate) mod pinned;
 pub(crate) mod renewal;
 pub(crate) mod retention;

@@ -212,6 +212,7 @@ async fn check(consensus: &Consensus, group: GroupId, snapshots: &mut Snapshots,
             Ok(index) => snapshots.taken(Mark { index, bytes }),
             // The snapshot code has already logged this.
             Err(SnapshotError::NoRoom) => {}
+            Err(SnapshotError::TooEarly) => {}
             Err(error) => tracing::warn!(group, %error, "snapshot failed"),
         }
     }

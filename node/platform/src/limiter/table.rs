@@ -356,17 +356,3 @@ limits! {
         }
     }
 }
-
-/// For the released `rates::Places`, which no node uses.
-pub static COMPAT_PLACES: Limit<u64> = Limit {
-    row: Row {
-        name: "places",
-        metric: ByCaller(""),
-        counts: "",
-        capacity: Derived(|max| max, ""),
-        fairness: Each,
-        action: "",
-        file: "src/compat/rates.rs",
-    },
-    owner: PhantomData,
-};

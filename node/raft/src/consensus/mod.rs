@@ -733,15 +733,6 @@ impl Consensus {
         self.member_state()?.local.generations.required_epoch(group)
     }
 
-    /// Records that a group continues without the required epoch.
-    #[doc(hidden)]
-    pub fn waive_epoch(&self, group: GroupId) {
-        if let Some(state) = self.member_state() {
-            let generations = &state.local.generations;
-            generations.record_rollback(group, NewEpoch::default());
-        }
-    }
-
     /// Starts the reports for a gateway that has applied the entries up to `has`.
     ///
     /// # Errors

@@ -345,7 +345,7 @@ mod tests {
         let machine = Arc::new(Memory::default());
         let followed = FollowedGroup::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
         followed.apply(entries(1..5)).await.unwrap();
-        let state = machine.freeze().encode();
+        let state = machine.freeze().expect("a state").encode();
         let piece = |data: &[u8]| pb::StatePiece {
             index: 40,
             length: state.len() as u64,

@@ -128,8 +128,10 @@ impl Machine {
         if let Some(last) = batch.last {
             self.applied = Some(last);
             self.has_applied(last.index);
-            if Divergence::is_due(last.index) {
-                self.divergence.take(last.index, self.state.freeze());
+            if Divergence::is_due(last.index)
+                && let Some(frozen) = self.state.freeze()
+            {
+                self.divergence.take(last.index, frozen);
             }
         }
         for responder in batch.responders {
@@ -173,13 +175,15 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
-        Some(self.get_snapshot_builder().await)
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        let builder = self.get_snapshot_builder().await;
+        let has_state = builder.frozen.lock().is_some();
+        (has_state || force).then_some(builder)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder {
-            frozen: Mutex::new(Some(self.state.freeze())),
+            frozen: Mutex::new(self.state.freeze()),
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
@@ -238,8 +242,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 
     async fn build_snapshot(&mut self) -> io::Result<MachineSnapshot> {
         let frozen = self.frozen.lock().take();
-        let frozen =
-            frozen.ok_or_else(|| io::Error::other("the snapshot builder was already used"))?;
+        let frozen = frozen.ok_or_else(|| io::Error::other("the snapshot builder has no state"))?;
         let (snapshots, meta) = (self.snapshots.clone(), self.meta.clone());
         let made = self.writes.run(move || snapshots.make(meta, &*frozen));
         let file = made.await?;

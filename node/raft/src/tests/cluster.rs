@@ -181,7 +181,7 @@ async fn messages_with_a_wrong_header_are_rejected() {
     let consensus = &cluster.node(0).consensus;
     let mut client =
         peer_client(connect_lazily(&cluster.specs[1].address, &MemberTls::default()).unwrap());
-    let right = consensus.header(2);
+    let right = consensus.peers().header(2);
     let mut renew = async |header: pb::Header| {
         let request = pb::RenewRequest {
             header: Some(header),
@@ -209,7 +209,10 @@ async fn messages_with_a_wrong_header_are_rejected() {
             header: Some(wrong),
             ..pb::AppendRequest::default()
         };
-        let mut client = consensus.peer_client(2).unwrap();
+        let mut client = consensus
+            .peers()
+            .client(2, crate::peers::Class::Traffic)
+            .unwrap();
         let refused = client
             .append(futures_util::stream::iter([append]))
             .await

@@ -90,8 +90,8 @@ impl StateMachine for Memory {
         }
     }
 
-    fn freeze(&self) -> Box<dyn FrozenState> {
-        Box::new(Frozen(self.commands.lock().clone()))
+    fn freeze(&self) -> Option<Box<dyn FrozenState>> {
+        Some(Box::new(Frozen(self.commands.lock().clone())))
     }
 
     fn lacks_entries(&self) -> bool {

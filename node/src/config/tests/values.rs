@@ -15,7 +15,7 @@ client-addr | 3001 | `3001` is not a valid listen address => IP:PORT
 api-addr | a.example:1 | `a.example:1` is not a valid listen address =>
 peer-addr | 127.0.0.1:99999 | `127.0.0.1:99999` is not a valid listen address =>
 peer-round-trip | 2s | `2s` is out of range => 1ms to 500ms
-feature-level-max | 3 | `3` is out of range => 4 to
+feature-level-max | 10 | `10` is out of range => 11 to
 initial-cluster | 127.0.0.1:5001 | has `127.0.0.1:5001` without a node ID =>
 initial-cluster | 1=a:1,1=b:1 | lists node 1 twice => ID=HOST:PORT
 initial-cluster | 1=a:1,2=a:1 | lists the address a:1 twice =>
@@ -147,7 +147,7 @@ data-dir @/data
 client-addr 127.0.0.1:1
 api-addr 127.0.0.1:2
 peer-addr 127.0.0.1:3
-feature-level-max 5
+feature-level-max 11
 initial-cluster 1=a.example:1,2=b.example:1
 role core
 advertise-peer c.example:1

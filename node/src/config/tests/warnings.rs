@@ -14,7 +14,6 @@ fn a_recognized_mistake_is_an_error() {
         (("backend-policies", "/{org}=wait"), "`/{org}`"),
         (("backend-policies", "/a=builtin"), "without a policy"),
         (("admin-ui", "/admin"), "no API tokens"),
-        (("feature-level-max", "10"), "remove the setting"),
         (("retention-bytes", "2048"), "at least event-bytes-max"),
         (KEYS, "jwt_audience is missing"),
     ] {
@@ -32,13 +31,6 @@ fn a_key_set_needs_tls_except_on_loopback() {
     let error = only_error(&flags("http://a.example/keys"), &[], "");
     assert!(error.contains("does not use HTTPS"), "{error}");
     check(&with(&flags("http://127.0.0.1:1/keys")), &[], "").unwrap();
-}
-
-#[test]
-fn production_may_hold_a_safe_feature_level_and_development_any() {
-    check(&with(&[("feature-level-max", "11")]), &[], "").unwrap();
-    let flags = [("feature-level-max", "10"), ("mode", "development")];
-    check(&with(&flags), &[], "").unwrap();
 }
 
 #[test]

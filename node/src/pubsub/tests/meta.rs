@@ -184,7 +184,12 @@ async fn the_size_limit_of_a_rule_counts_excluded_rooms() {
 async fn an_exceeded_limit_is_named() {
     let guarded = Guarded::with_policy(POLICY).await;
     let mut ada = user(&guarded, "ada", json!(1)).await;
-    let max = guarded.io().group().view().settings().rooms_per_socket_max;
+    let max = guarded
+        .io()
+        .group()
+        .view()
+        .current_settings()
+        .rooms_per_socket_max;
     let rooms = Vec::from_iter((0..max).map(|number| number.to_string()));
     guarded.io().to(&ada.id).sockets_join(rooms).await.unwrap();
     let long = "x".repeat(5000);

@@ -2,13 +2,13 @@
 
 use roomcast_proto::command;
 
-use super::GroupState;
-use crate::features::Feature;
+use super::{EntryNotes, GroupState};
+use crate::features::{Feature, SERVED_LEVEL_MIN};
 use crate::group_settings::GraceStatus;
 use crate::namespaces::NamespaceState;
 use crate::retention::Removals;
 use crate::settings::{RetentionPolicy, Settings};
-use crate::work::Allowance;
+use crate::work::{Allowance, WorkMeter};
 
 impl GroupState {
     pub(super) fn configure(&mut self, configure: &command::Configure) {
@@ -66,6 +66,30 @@ impl GroupState {
                 self.fit(&name, work.saturating_sub(self.work.counted()), false);
             }
         }
+    }
+
+    /// Whether the group has been bootstrapped, and has left the levels that are only replayed.
+    #[must_use]
+    pub fn is_served(&self) -> bool {
+        self.features().level() >= SERVED_LEVEL_MIN
+    }
+
+    /// Whether the group has been bootstrapped, and is at a level that is only replayed.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.log.identity().is_some() && !self.is_served()
+    }
+
+    /// Raises the state of a backup or a stopped node to a served level, without an entry. A
+    /// running group must not do that, because its replicas would switch at different entries.
+    pub fn raise_offline(&mut self) {
+        if !self.is_outdated() {
+            return;
+        }
+        self.work = WorkMeter::of_entry(self.features(), None);
+        self.raise_level(SERVED_LEVEL_MIN);
+        self.count_sessions();
+        (self.work, self.notes) = (WorkMeter::default(), EntryNotes::default());
     }
 
     /// Raises the feature level, and converts the state for the features that need it.

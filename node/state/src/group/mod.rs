@@ -82,7 +82,7 @@ pub use self::replay::{
 pub use self::rooms::TARGETS_MAX;
 use crate::access::AccessControl;
 use crate::effects::{Effect, WindowCuts};
-use crate::features::{COMMAND_VERSION, FEATURE_LEVEL, Feature};
+use crate::features::{ACCEPTED_LEVEL_MAX, COMMAND_VERSION, FEATURE_LEVEL, Feature};
 use crate::group_settings::GroupSettings;
 use crate::log::LogHead;
 use crate::namespaces::{NamespaceState, NamespaceTable};
@@ -242,7 +242,7 @@ impl GroupState {
             Some(Body::RaiseLevel(raise)) if self.log.identity().is_some() => raise.feature_level,
             _ => 0,
         };
-        if level > FEATURE_LEVEL {
+        if level > ACCEPTED_LEVEL_MAX {
             return Err(ApplyError::UnknownLevel(level));
         }
         let batch = match &command.body {

@@ -15,7 +15,7 @@ pub use self::bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub(crate) use self::identity::GroupIdentity;
 use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
-use crate::features::{FEATURE_LEVEL, Feature, Features};
+use crate::features::{ACCEPTED_LEVEL_MAX, Feature, Features};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
@@ -290,7 +290,7 @@ impl LogHead {
 
     pub(crate) fn read_level(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let level = from.int32()?;
-        if level > FEATURE_LEVEL {
+        if level > ACCEPTED_LEVEL_MAX {
             return Err(SnapshotError::UnknownLevel(level));
         }
         if from.format.has(Feature::Epochs) && from.format > Format::of_level(level) {

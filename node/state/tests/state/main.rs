@@ -6,7 +6,6 @@ mod bounds;
 mod budgets;
 mod cell;
 mod checks;
-mod compat;
 mod dependent_publishes;
 mod fences;
 mod followers;

@@ -18,7 +18,10 @@ async fn a_node_that_has_diverged_serves_neither_clients_nor_peers() {
     let (diverged, healthy) = (followers.next().unwrap(), followers.next().unwrap());
     let (group, healthy_group) = (&diverged.groups()[0], &healthy.groups()[0]);
 
-    let (index, earlier) = (group.history.applied(), group.replica.freeze().encode());
+    let (index, earlier) = (
+        group.history.applied(),
+        group.replica.freeze().unwrap().encode(),
+    );
     // The node applies an event, and then forgets it.
     submit(
         diverged,

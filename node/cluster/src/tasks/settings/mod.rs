@@ -77,14 +77,6 @@ pub(crate) struct SettingsTracker {
     differing: Mutex<Option<BTreeSet<String>>>,
 }
 
-/// Proposes every setting, regardless of the values in effect.
-pub(crate) async fn propose_all(local: &LocalGroups, settings: &Settings) {
-    let mut keys: Vec<_> = SETTINGS.iter().collect();
-    // An absent value changes nothing, so its proposal would never end.
-    keys.retain(|key| key.flag != "retention-grace" || settings.retention_grace_ms.is_some());
-    propose::propose(local, settings, &keys, |_| false).await;
-}
-
 impl OwnSettings {
     /// The explicitly set values, by flag.
     fn texts(&self) -> BTreeMap<String, String> {

@@ -10,8 +10,8 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::oneshot;
 
 use crate::limiter::fairness::Fairness;
-use crate::limiter::limit::Row;
-use crate::limiter::{Limit, Limiter, Permit, User, table};
+use crate::limiter::limit::{ExcessMetric, Row, Size};
+use crate::limiter::{Limit, Limiter, Permit, User};
 
 /// Few owners, so that each reaches its share.
 const OWNERS: u64 = 4;
@@ -124,8 +124,13 @@ fn check(limit: &'static Limit<User>, seed: u64) {
 fn every_rule_agrees_with_the_model_and_forgets_no_waiter() {
     const fn with(fairness: Fairness) -> Limit<User> {
         let row = Row {
+            name: "model",
+            metric: ExcessMetric::ByCaller(""),
+            counts: "",
+            capacity: Size::Derived(|max| max, ""),
             fairness,
-            ..table::COMPAT_PLACES.row
+            action: "",
+            file: "",
         };
         let owner = PhantomData;
         Limit { row, owner }
