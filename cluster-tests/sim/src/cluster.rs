@@ -14,7 +14,7 @@ use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
 use crate::connect_handler;
-use crate::plan::{Retention, Setup};
+use crate::plan::{NEWEST_FEATURE_LEVEL, Retention, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
@@ -315,7 +315,9 @@ impl Cluster {
         flags.extend(fixed_flags(self.setup, self.rules.get()));
         // A node requires it, although simulated connections have no TLS.
         flags.push(("secret", "01234567".repeat(4)));
-        flags.push(("feature-level-max", node.feature_level.get().to_string()));
+        if node.feature_level.get() < NEWEST_FEATURE_LEVEL {
+            flags.push(("feature-level-max", node.feature_level.get().to_string()));
+        }
         if node.is_member() {
             flags.extend([
                 ("groups", self.setup.groups.to_string()),
@@ -419,8 +421,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
     }
     let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
     // These rules make events leave retention out of order.
-    if setup.retention == Retention::Short && setup.starts_with(roomcast_state::Feature::RoomRules)
-    {
+    if setup.retention == Retention::Short {
         by_room.push(ROOM_RULES.to_owned());
     }
     if setup.scarcity.is_some() {

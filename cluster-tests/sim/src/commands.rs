@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::api::Failure;
 use crate::plan::{self, Plan};
 use crate::report::{self, Totals};
-use crate::{RunArgs, planted, runner};
+use crate::{RunArgs, migration, planted, runner};
 
 /// The seeds of `check`.
 const FIXED_SEEDS: Range<u64> = 0..100;
@@ -16,7 +16,8 @@ const REPEATED_SEEDS: u64 = 10;
 /// timing of the original run.
 const SCENARIO_SEEDS: u64 = 5;
 /// Bugs that the search finds within a few seeds.
-const QUICK_BUGS: [&str; 6] = [
+const QUICK_BUGS: [&str; 7] = [
+    "served-before-snapshot",
     "last-values-expire",
     "granted-vote-not-stored",
     "delivery-after-leave",
@@ -44,6 +45,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
         plan::generate_scarce
     } else if args.damage {
         plan::generate_damaged
+    } else if args.migration {
+        plan::generate_migration
     } else {
         plan::generate
     };
@@ -65,6 +68,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     options.extend(args.gateways.map(|count| format!(" GATEWAYS={count}")));
     options.extend(args.scarce.then_some(" SCARCE=1"));
     options.extend(args.damage.then_some(" DAMAGE=1"));
+    options.extend(args.migration.then_some(" MIGRATION=1"));
     let Some(count) = args.seeds else {
         let (plan, outcome) = (plan_of(first), runner::run(&plan_of(first)));
         let (passed, trace) = (outcome.violation.is_none(), outcome.trace.clone());
@@ -188,9 +192,11 @@ pub(crate) fn check(scenarios: &Path) -> Result<bool, Failure> {
     let fixed = FIXED_SEEDS.map(plan::generate);
     let mut totals = Totals::new();
     record("fixed seeds", search(fixed, "", false, &mut totals)?);
-    for level in plan::RELEASED_LEVELS {
-        let probe = format!("upgraded from level {level}");
-        record(&probe, totals.has_reached(&probe));
+    for probe in migration::CRASHES
+        .into_iter()
+        .chain(["feature level raised"])
+    {
+        record(probe, totals.has_reached(probe));
     }
     record("equal traces in two processes", is_deterministic());
     for bug in QUICK_BUGS {

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use roomcast::{Namespace, OperationError, Reply};
-use roomcast_state::Feature;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -21,10 +20,7 @@ const HANDLER_TIME: Duration = Duration::from_millis(300);
 
 /// Whether the members embed the handler. Most seeds keep running the plain server.
 pub(crate) fn is_used(setup: &Setup) -> bool {
-    setup.starts_with(Feature::SessionSetup)
-        && !setup.has_access
-        && setup.scarcity.is_none()
-        && setup.clients.is_multiple_of(2)
+    !setup.has_access && setup.scarcity.is_none() && setup.clients.is_multiple_of(2)
 }
 
 pub(crate) fn namespace() -> Namespace {

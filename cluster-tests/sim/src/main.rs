@@ -12,6 +12,7 @@
 //! - `damage`: damages stored data, and checks its repair.
 //! - `faults`: injects faults.
 //! - `load`: offers more work than the cluster has resources for.
+//! - `migration`: starts a cluster on the data of a release, and crashes it at each step.
 //! - `moments`: waits for the moments at which steps are aimed.
 //! - `operator`: operators who follow the manual.
 //! - `outcome`: the result of a run.
@@ -35,6 +36,7 @@ mod customer;
 mod damage;
 mod faults;
 mod load;
+mod migration;
 mod moments;
 mod operator;
 mod outcome;
@@ -98,6 +100,9 @@ struct RunArgs {
     /// Give every seed damaged files
     #[arg(long, conflicts_with_all = ["plan", "scarce"])]
     damage: bool,
+    /// Start every cluster on the data of a release
+    #[arg(long, conflicts_with_all = ["plan", "scarce", "damage"])]
+    migration: bool,
     /// List all failing seeds instead of explaining the first one
     #[arg(long)]
     keep_going: bool,

@@ -17,7 +17,7 @@ use crate::operator::Operator;
 use crate::outcome::Outcome;
 use crate::plan::{Action, Pace, Plan, Step, Who};
 use crate::world::{self, clock, fail, network, note};
-use crate::{api, checks, faults, moments};
+use crate::{api, checks, faults, migration, moments};
 
 /// How long anything may take while no fault is active.
 pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(60);
@@ -92,6 +92,9 @@ fn simulate(plan: &'static Plan) {
         steps_under_way: Cell::new(0),
         involved: Cell::default(),
     }));
+    if setup.release.is_some() {
+        migration::prepare(run);
+    }
     network::add_host(CLIENTS);
     sim.host(CLIENTS, move || async move {
         crate::clients::run_all(run).await;
@@ -115,6 +118,9 @@ fn simulate(plan: &'static Plan) {
 
 async fn perform(run: &'static Run, steps: &[Step]) {
     tokio::task::spawn_local(checks::monitor::watch(run));
+    if run.cluster.setup.release.is_some() {
+        migration::check(run).await;
+    }
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
     }

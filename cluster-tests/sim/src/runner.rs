@@ -49,7 +49,10 @@ fn run_child(plan: &Plan) -> Result<Outcome, crate::api::Failure> {
 
 /// The child process: reads a plan from stdin, and writes the outcome to stdout.
 pub(crate) fn child() -> Result<(), crate::api::Failure> {
-    let plan = serde_json::from_reader(std::io::stdin())?;
+    let plan: Plan = serde_json::from_reader(std::io::stdin())?;
+    if let Some(release) = &plan.setup.release {
+        crate::migration::unpack(release)?;
+    }
     let (sender, outcome) = mpsc::sync_channel(1);
     crate::run::start(plan, sender)?;
     let outcome = outcome

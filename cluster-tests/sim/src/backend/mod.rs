@@ -57,9 +57,9 @@ pub(crate) async fn work(run: &'static Run) -> Option<Backend> {
         match random(0..10) {
             _ if run.clients.are_idle() => {}
             0..4 if !is_full => backend.publish().await?,
-            4 if !is_full && backend.can_moderate() => backend.delete().await?,
+            4 if !is_full => backend.delete().await?,
             5 if backend.needs_ballast() => backend.publish_ballast().await?,
-            6 if !is_full && backend.can_moderate() => backend.moderate().await?,
+            6 if !is_full => backend.moderate().await?,
             _ => backend.read().await.unwrap_or_default(),
         }
         sleep(random_ms(1..run.cluster.setup.pace_ms / 2 + 2)).await;

@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::Backend;
 use super::model::NAMESPACE;
 use crate::api;
-use crate::plan::NEWEST_FEATURE_LEVEL;
 use crate::world::{fail, pick, reached};
 
 /// It has no retention rule, so its events soon expire.
@@ -16,10 +15,6 @@ const ROOM: &str = "moderated";
 const USER: &str = "troll";
 
 impl Backend {
-    pub(super) fn can_moderate(&self) -> bool {
-        self.run.cluster.setup.feature_level == NEWEST_FEATURE_LEVEL
-    }
-
     pub(super) async fn moderate(&mut self) -> Option<()> {
         self.moderated_events += 1;
         let body = json!({

@@ -40,8 +40,6 @@
 //!
 //! # Exemptions
 //!
-//! - In seeds that begin at feature level 4, P5 and P6 omit durable subscribers, and P7 omits
-//!   clients that upgrade.
 //! - A disk error excuses an exit for the rest of that process. Damage excuses an exit, and also a
 //!   failed start if it occurred during that start.
 

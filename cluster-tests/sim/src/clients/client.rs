@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use roomcast_state::Feature;
 use roomcast_testkit::wire::Packet;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -13,7 +12,7 @@ use super::session::Session;
 use super::{Order, Phase, Seat};
 use crate::checks::overload;
 use crate::run::Run;
-use crate::world::{clock, fail, fired, one_in, pick, random_ms, reached};
+use crate::world::{clock, fail, fired, one_in, pick, random_ms};
 
 /// The ping interval plus the ping timeout.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_millis(11_500);
@@ -132,7 +131,7 @@ impl Client {
                 Some(Order::ConnectAgain) if self.session.is_connected() => {
                     fired("duplicate connection");
                     self.abandoned = Some(link);
-                    if self.rejects_late_attempts() && one_in(2) {
+                    if one_in(2) {
                         let connect = self.session.connect_packet();
                         self.late_attempt = LateAttempt::open(self.run, connect).await;
                     }
@@ -151,10 +150,6 @@ impl Client {
                 _ => {}
             }
         }
-    }
-
-    fn rejects_late_attempts(&self) -> bool {
-        self.run.cluster.setup.starts_with(Feature::LateAttempts)
     }
 
     /// A client that fails three trials in a row is told of a gap, which the oracle would reject.
@@ -179,10 +174,7 @@ impl Client {
                         let socket = packet.text("/sid").unwrap_or_default().to_owned();
                         tokio::task::spawn_local(attempt.deliver(socket, self.seat.name.clone()));
                     }
-                    let may_move_back = self.transport == Transport::Upgrading
-                        && !self.run.cluster.setup.has_safe_resumes();
-                    let is_fenced = is_recovered && !may_move_back;
-                    if let Some(old) = self.abandoned.take().filter(|_| is_fenced) {
+                    if let Some(old) = self.abandoned.take().filter(|_| is_recovered) {
                         let first_later =
                             self.run.clients.books.borrow()[self.seat.book].next_seq();
                         tokio::task::spawn_local(watch_fenced(
@@ -198,13 +190,8 @@ impl Client {
                 {
                     return Err("the restore has revoked the token".to_owned());
                 }
-                // Below level 10, an abandoned CONNECT can act like that of a second device.
                 Some(packet) if packet.data[0] == "roomcast:disconnect" => {
-                    if self.rejects_late_attempts() {
-                        fail("P7", format!("{} received {text}", self.seat.name));
-                    }
-                    reached("subscriber taken over by its own abandoned connection");
-                    return Err("the subscriber was taken over".to_owned());
+                    fail("P7", format!("{} received {text}", self.seat.name));
                 }
                 Some(packet) if packet.data[0] == "roomcast:session" => {
                     self.session.announced(&packet)

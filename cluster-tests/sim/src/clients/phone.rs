@@ -171,13 +171,11 @@ impl Phone {
             reached("join told of a gap");
             // With scarce memory, an empty room can inherit the last dropped position of another.
             if let Some(asked) = asked
-                && setup.has_join_replays()
                 && setup.scarcity.is_none()
             {
                 book.check_gap("a phone", &PHONE_ROOMS, asked);
             }
-            if setup.retention == Retention::Everything && setup.has_join_replays() && book.is_exact
-            {
+            if setup.retention == Retention::Everything && book.is_exact {
                 fail(
                     "P4",
                     format!("a join after {asked:?} was incomplete, but all is retained"),

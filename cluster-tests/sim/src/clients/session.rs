@@ -155,10 +155,7 @@ impl Session {
         }
         let number = self.number().expect("the client is registered");
         let setup = self.run.cluster.setup;
-        let may_fail = match self.is_durable {
-            true => !setup.has_safe_resumes(),
-            false => setup.retention == Retention::Short,
-        };
+        let may_fail = !self.is_durable && setup.retention == Retention::Short;
         if is_after_restore {
             self.continue_after_restore(number, is_recovered, may_fail);
         } else if self.pid.is_some() && !is_recovered && !may_fail {
@@ -173,7 +170,6 @@ impl Session {
             );
         }
         if packet.text("/resume/reason") == Some("dropped")
-            && setup.has_safe_resumes()
             && setup.scarcity.is_none()
             && let Some(last) = self.offset.as_deref().and_then(Offset::parse)
         {

@@ -54,8 +54,7 @@ async fn take(run: &Run) -> Option<(Vec<Hold>, Copies)> {
     // The copy of a sole voter waits for every seed.
     let can_start = !has_dead_seed(run) || until_redundant(run).await.is_some();
     let (cluster, members) = (&run.cluster, run.cluster.members());
-    let has_epochs = cluster.setup.starts_with(roomcast_state::Feature::Epochs);
-    (can_start && has_epochs && cluster.restored_at.get().is_none()).then_some(())?;
+    (can_start && cluster.restored_at.get().is_none()).then_some(())?;
     note("the operator stops all members and copies their disks");
     let holds = join_all(members.iter().map(|node| stop(run, node, End::Stopped))).await;
     let copy = |node: &Rc<Node>| Some((node.disk()?, node.disk()?.image()));

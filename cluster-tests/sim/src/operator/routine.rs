@@ -9,10 +9,10 @@ use tokio::time::sleep;
 use super::members::{free_host, vacate};
 use super::{Claim, stop, until_ended};
 use crate::api;
-use crate::plan::{NEWEST_FEATURE_LEVEL, RELEASED_LEVELS, Step, Who};
+use crate::plan::{NEWEST_FEATURE_LEVEL, Step, Who};
 use crate::run::Run;
 use crate::world::process::End;
-use crate::world::{has_reached, note, one_in, pick, random, reached};
+use crate::world::{has_reached, note, one_in, pick, random};
 
 const GATEWAYS_MAX: usize = 3;
 
@@ -121,8 +121,5 @@ pub(super) async fn upgrade(run: &Run) -> Option<()> {
         false => Err("all nodes are upgraded, but the feature level is not raised".to_owned()),
     };
     run.until("rolling update", is_raised).await;
-    if RELEASED_LEVELS.contains(&level) {
-        reached(&format!("upgraded from level {level}"));
-    }
     Some(())
 }

@@ -4,18 +4,18 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use roomcast_state::Feature;
 
 use super::{
-    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, Operation, Pace, Plan,
-    RELEASED_LEVELS, Retention, Setup, Step, Who,
+    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL, Operation,
+    Pace, Plan, Retention, Setup, Step, Who,
 };
 
 /// Every fourth seed has scarce resources. An eighth has fences, and an eighth has damaged files.
-/// A third of those has fences too.
+/// A third of those has fences too. An eighth starts on the data of a release.
 pub(crate) fn generate(seed: u64) -> Plan {
     match seed % 8 {
         3 | 7 => generate_scarce(seed),
+        4 => generate_migration(seed),
         5 => add_fences(generate_ordinary(seed)),
         6 => generate_damaged(seed),
         _ => generate_ordinary(seed),
@@ -25,6 +25,17 @@ pub(crate) fn generate(seed: u64) -> Plan {
 pub(crate) fn generate_scarce(seed: u64) -> Plan {
     let mut plan = add_access(super::scarcity::add_to(generate_ample(seed)));
     plan.setup.has_backend = StdRng::seed_from_u64(seed ^ 0x6b65_7074).random();
+    plan
+}
+
+pub(crate) fn generate_migration(seed: u64) -> Plan {
+    let mut plan = add_access(add_upgrade(generate_ample(seed)));
+    let (setup, releases) = (&mut plan.setup, crate::migration::releases());
+    // The fixed seeds then visit all releases.
+    setup.release = Some(releases[(seed / 8) as usize % releases.len()].clone());
+    // These values are those of the stored data, whose events must outlast the migration.
+    (setup.founders, setup.groups, setup.uses_seeds) = (3, 4, false);
+    setup.retention = Retention::Everything;
     plan
 }
 
@@ -115,8 +126,7 @@ fn generate_ordinary(seed: u64) -> Plan {
 
 fn add_access(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6a77_7473);
-    let setup = &mut plan.setup;
-    setup.has_access = setup.starts_with(Feature::StoredRemovals) && rng.random_ratio(2, 3);
+    plan.setup.has_access = rng.random_ratio(2, 3);
     plan
 }
 
@@ -135,7 +145,7 @@ fn add_upgrade(mut plan: Plan) -> Plan {
 fn add_long_retention(mut plan: Plan) -> Plan {
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6b65_7074);
     let setup = &mut plan.setup;
-    setup.has_backend = setup.starts_with(Feature::Grace) && rng.random_ratio(2, 3);
+    setup.has_backend = rng.random_ratio(2, 3);
     setup.rests = setup.has_backend && setup.snapshots_eagerly;
     if rng.random_ratio(1, 10) {
         insert_idle_period(rng, &mut plan.steps);
@@ -146,9 +156,6 @@ fn add_long_retention(mut plan: Plan) -> Plan {
 
 /// Adds fences shortly before other steps, so that they overlap.
 fn add_fences(mut plan: Plan) -> Plan {
-    if !plan.setup.starts_with(Feature::Fences) {
-        return plan;
-    }
     let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6665_6e63);
     for _ in 0..rng.random_range(2..5) {
         let other_ms = plan.steps.choose(rng).map_or(0, |it| it.at_ms);
@@ -189,15 +196,17 @@ fn subset<T: Copy>(rng: &mut StdRng, all: &[T], sizes: &[usize]) -> Vec<T> {
 fn setup(rng: &mut StdRng) -> Setup {
     use Retention::{Everything, Short, Unacknowledged};
     let tick_ms = of(rng, &[2, 5, 5, 10, 10, 10]);
-    // Half of the seeds start at the level of a release.
-    let levels = [RELEASED_LEVELS, [NEWEST_FEATURE_LEVEL; _]].concat();
     Setup {
         founders: of(rng, &[1, 1, 3, 3, 3, 3, 3, 5]),
         gateways: of(rng, &[0, 0, 0, 1, 1, 2]),
         groups: of(rng, &[1, 1, 2, 2, 3]),
         uses_seeds: rng.random(),
         founder_keeps_config: rng.random(),
-        feature_level: of(rng, &levels),
+        feature_level: match rng.random_ratio(1, 3) {
+            true => OLDEST_FEATURE_LEVEL,
+            false => NEWEST_FEATURE_LEVEL,
+        },
+        release: None,
         retention: of(rng, &[Everything, Everything, Unacknowledged, Short]),
         snapshot_every_entries: of(rng, &[100, 100, 100_000]),
         snapshots_eagerly: rng.random_ratio(1, 3),

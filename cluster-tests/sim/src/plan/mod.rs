@@ -6,13 +6,13 @@
 mod generate;
 mod scarcity;
 
-pub(crate) use generate::{generate, generate_damaged, generate_scarce};
+pub(crate) use generate::{generate, generate_damaged, generate_migration, generate_scarce};
 pub(crate) use scarcity::{Machine, Scarcity, Traffic};
 use serde::{Deserialize, Serialize};
 
-pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast::state::FEATURE_LEVEL as u64;
-/// The levels of the releases that support a rolling upgrade.
-pub(crate) const RELEASED_LEVELS: [u64; 4] = [4, 8, 9, 10];
+/// The level of the next release, which has no rules yet. Clusters rehearse the upgrade to it.
+pub(crate) const NEWEST_FEATURE_LEVEL: u64 = roomcast_state::FEATURE_LEVEL as u64 + 1;
+pub(crate) const OLDEST_FEATURE_LEVEL: u64 = roomcast_state::SERVED_LEVEL_MIN as u64;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -44,6 +44,8 @@ pub(crate) struct Setup {
     /// Whether the configuration of a sole founder never learns of the nodes that join.
     pub(crate) founder_keeps_config: bool,
     pub(crate) feature_level: u64,
+    /// The members start on this archive of `cluster-tests/released/`.
+    pub(crate) release: Option<String>,
     pub(crate) retention: Retention,
     pub(crate) snapshot_every_entries: u64,
     /// Whether nodes take snapshots much more often than their settings allow, and send them
@@ -54,11 +56,11 @@ pub(crate) struct Setup {
     pub(crate) outbox_frames: u64,
     pub(crate) write_interval_ms: u64,
     pub(crate) clients: usize,
-    /// Whether a backend uses rooms with retention rules. It needs feature level 9.
+    /// Whether a backend uses rooms with retention rules.
     pub(crate) has_backend: bool,
     /// Whether the backend exceeds `retention_count`. A load would exceed it too.
     pub(crate) has_size_limit: bool,
-    /// Whether the nodes have a policy, and users with tokens. It needs feature level 10.
+    /// Whether the nodes have a policy, and users with tokens.
     pub(crate) has_access: bool,
     /// Whether the run ends with a check of the disks at rest. That needs `has_backend`, and the
     /// frequent erasures of `snapshots_eagerly`.
@@ -76,23 +78,6 @@ pub(crate) struct Setup {
     pub(crate) scarcity: Option<Scarcity>,
 }
 
-impl Setup {
-    /// Below level 5, a durable subscriber's resume may fail, and a late upgrade may take a session
-    /// back from a newer connection.
-    pub(crate) fn has_safe_resumes(&self) -> bool {
-        self.starts_with(roomcast_state::Feature::SafeResumes)
-    }
-
-    pub(crate) fn has_join_replays(&self) -> bool {
-        self.starts_with(roomcast_state::Feature::JoinReplays)
-    }
-
-    /// Whether the cluster has a feature from its start.
-    pub(crate) fn starts_with(&self, feature: roomcast_state::Feature) -> bool {
-        self.feature_level >= feature.level().into()
-    }
-}
-
 impl Default for Setup {
     fn default() -> Self {
         Self {
@@ -103,6 +88,7 @@ impl Default for Setup {
             uses_seeds: false,
             founder_keeps_config: false,
             feature_level: NEWEST_FEATURE_LEVEL,
+            release: None,
             retention: Retention::Everything,
             snapshot_every_entries: 100,
             snapshots_eagerly: false,
@@ -281,7 +267,7 @@ listed! {
 }
 
 listed! {
-    /// An operator fences a new customer's namespace for `for_ms`. Needs feature level 9.
+    /// An operator fences a new customer's namespace for `for_ms`.
     Fence {
         /// Closes the namespace, and opens it again.
         CloseNamespace,

@@ -252,6 +252,34 @@ impl Disk {
         disk
     }
 
+    /// Moves a real directory to `data` on an empty disk, as if all of it had been synced.
+    pub(crate) fn import(&self, from: &Path) {
+        let data = self.root.join("data");
+        let imported =
+            files::unrecorded(|| fs::rename(from, &data).and_then(|()| self.record(data)));
+        imported.expect("the working directory is writable");
+        self.image.borrow_mut().sync_all();
+    }
+
+    fn record(&self, path: PathBuf) -> std::io::Result<()> {
+        if path.is_dir() {
+            let mut children = Vec::from_iter(fs::read_dir(&path)?.flatten().map(|it| it.path()));
+            children.sort();
+            self.change_name(NameChange::Add(path, Entry::Directory));
+            return children.into_iter().try_for_each(|it| self.record(it));
+        }
+        let (id, bytes) = (new_file_id(), fs::read(&path)?);
+        // Most of a log file is zeros. The rest of a page keeps the last frame whole.
+        let end = bytes
+            .iter()
+            .rposition(|byte| *byte != 0)
+            .map_or(0, |at| at + 4096);
+        self.change_name(NameChange::Add(path, Entry::File(id)));
+        self.change_file(id, Change::Write(0, bytes[..end.min(bytes.len())].to_vec()));
+        self.change_file(id, Change::Resize(bytes.len() as u64));
+        Ok(())
+    }
+
     /// The content of a disk, including what has not been synced.
     pub(crate) fn image(&self) -> Image {
         let mut image = self.image.borrow().clone();

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 
 use super::process::{self, End, Process};
 use super::{heap, network, plan, threads};
+use crate::plan::NEWEST_FEATURE_LEVEL;
 
 /// Small enough that a transfer has several chunks.
 const SNAPSHOT_CHUNK_BYTES: u64 = 512;
@@ -67,6 +68,7 @@ impl Simulator for Edge {
             "verify_pause_ms" => only_if(setup.snapshots_eagerly || plan().has_damage(), 3_000),
             "erasure_interval_s" => only_if(setup.snapshots_eagerly, 10),
             "erasure_delay_s" => only_if(setup.snapshots_eagerly, 2),
+            "feature_level" => return NEWEST_FEATURE_LEVEL,
             "memory_limit" => return caller().machine.memory_bytes as u64,
             "resident_bytes" => return caller().heap_bytes() as u64,
             "sweep_sessions_max" => scale,
@@ -84,6 +86,7 @@ impl Simulator for Edge {
 
     fn reached(&self, name: &'static str) {
         super::reached(name);
+        heap::uncounted(|| crate::migration::passes(name));
     }
 
     fn promised(&self, group: u32, promise: Promise) {
