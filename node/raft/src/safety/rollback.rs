@@ -18,10 +18,6 @@
 //! If damage has destroyed the end of a voter's log, the rollback is also a *loss*, of which
 //! readers must be told. Later records keep the ID of the latest loss, so that a second rollback
 //! cannot hide a loss whose epoch has not been applied.
-//!
-//! The entry needs feature level 9. Below it, the leader accepts only the commands that let it
-//! raise the level. If a node reports a lower level, or after three leases, the leader logs a
-//! warning and continues in the old epoch.
 
 use std::collections::BTreeMap;
 
