@@ -11,7 +11,6 @@ use roomcast_proto::api::backend_server::{Backend as BackendService, BackendServ
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
-use roomcast_state::Feature;
 use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status, Streaming};
@@ -114,9 +113,9 @@ async fn hello(
         ));
     };
     access::check_hello(caller, &hello).map_err(|it| messages::refusal_status(&it))?;
-    if hello.instance.is_empty() || !has_feature(hub, Feature::Channels) {
-        // All nodes must read the registration alike, including those of an earlier version.
-        (hello.instance, hello.draining) = (String::new(), false);
+    if hello.instance.is_empty() {
+        // These fields belong to protocol level 2, which a backend requests with `instance`.
+        hello.draining = false;
         for registration in &mut hello.namespaces {
             registration.more_namespaces.clear();
         }
@@ -149,8 +148,7 @@ async fn serve(
             backend_id: backend.id.clone(),
             node_id: hub.node(),
             window,
-            level: u32::from(has_feature(hub, Feature::Backends))
-                + u32::from(backend.channels.is_some()),
+            level: 1 + u32::from(backend.channels.is_some()),
             limits: Some(limits),
         })),
     };
@@ -162,12 +160,6 @@ async fn serve(
     let ended = listen(hub, stream, &backend, caller, incoming).await;
     hub.leave(&backend.id);
     ended
-}
-
-/// Whether all nodes support a feature. Calls come from all of them.
-fn has_feature(hub: &Hub, feature: Feature) -> bool {
-    let mut groups = hub.cluster.groups().iter();
-    groups.all(|group| group.features().has(feature))
 }
 
 fn limits(hub: &Hub) -> Limits {

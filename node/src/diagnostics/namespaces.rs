@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use roomcast_cluster::{Cluster, Group, ReadFailure};
-use roomcast_state::queries::{NamespaceSizes, NamespaceUsage};
-use roomcast_state::{Feature, Fence, NamespaceCounts};
+use roomcast_state::queries::NamespaceUsage;
+use roomcast_state::{Fence, NamespaceCounts};
 use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
 
@@ -28,11 +28,10 @@ pub(crate) struct NamespaceStats {
     events: usize,
     /// The size of those events, as counted by retention.
     event_bytes: u64,
-    /// What the namespace counts against each member's memory limit. Null until an upgrade from a
-    /// version without this field is complete.
-    memory_bytes: Option<u64>,
-    /// Durable subscribers. Null whenever `memory_bytes` is.
-    subscribers: Option<usize>,
+    /// What the namespace counts against each member's memory limit.
+    memory_bytes: u64,
+    /// Durable subscribers.
+    subscribers: usize,
     /// `closed`, `leaving`, `arriving` or `elsewhere`. Null if the namespace accepts operations.
     fence: Option<&'static str>,
 }
@@ -72,8 +71,8 @@ const ORDERS: [(&str, Measure); 8] = [
     ("rooms", |it| it.rooms as u64),
     ("events", |it| it.events as u64),
     ("event_bytes", |it| it.event_bytes),
-    ("memory_bytes", |it| it.memory_bytes.unwrap_or(0)),
-    ("subscribers", |it| it.subscribers.unwrap_or(0) as u64),
+    ("memory_bytes", |it| it.memory_bytes),
+    ("subscribers", |it| it.subscribers as u64),
 ];
 
 impl NamespaceQuery {
@@ -166,7 +165,7 @@ async fn of_group(
     group: &Group,
     leader: Option<NodeId>,
 ) -> Result<Vec<NamespaceStats>, ReadFailure> {
-    let stats = |of: NamespaceCounts| NamespaceStats {
+    let stats = |(of, memory_bytes, subscribers): (NamespaceCounts, _, _)| NamespaceStats {
         name: of.name.to_string(),
         group: group.id,
         leader,
@@ -175,20 +174,12 @@ async fn of_group(
         rooms: of.rooms,
         events: of.events,
         event_bytes: of.event_bytes,
-        ..NamespaceStats::default()
+        memory_bytes,
+        subscribers,
+        fence: None,
     };
-    // A thin gateway may be reading from a member that does not know the newer query.
-    if !group.features().has(Feature::Fences) {
-        let (_, sizes) = group.query(NamespaceSizes).await?;
-        return Ok(sizes.into_iter().map(stats).collect());
-    }
     let (_, usage) = group.query(NamespaceUsage).await?;
-    let complete = |(counts, memory_bytes, subscribers)| NamespaceStats {
-        memory_bytes: Some(memory_bytes),
-        subscribers: Some(subscribers),
-        ..stats(counts)
-    };
-    Ok(usage.into_iter().map(complete).collect())
+    Ok(usage.into_iter().map(stats).collect())
 }
 
 #[cfg(test)]

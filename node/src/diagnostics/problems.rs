@@ -64,7 +64,7 @@ pub(crate) struct Problems {
     /// Settings that are valid but almost certainly wrong. They do not count as problems.
     #[serde(default)]
     pub(crate) config_warnings: Vec<ConfigWarning>,
-    /// The known host names of the nodes. Earlier versions report none.
+    /// The known host names of the nodes.
     #[serde(default)]
     pub(crate) hosts: Vec<NodeHost>,
 }

@@ -193,7 +193,6 @@ impl Authorizer {
         socket.extensions().insert(policy);
         self.tracked.lock().add(socket);
         socket.local.announce_removals_as_left();
-        socket.emit_left(socket.lost_rooms());
         // The file may have changed since the decision, and a recovered session may lack rooms
         // that its new token grants.
         self.recheck(socket);

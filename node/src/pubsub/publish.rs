@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use roomcast_platform::edge::is_planted;
-use roomcast_state::{AFTER_KEYS_MAX, Feature};
+use roomcast_state::AFTER_KEYS_MAX;
 
 use super::reply::{error_ack, ok_offset, ok_with, reply};
 use super::request::Publish;
@@ -61,9 +61,7 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>, pending: PendingRoo
         .key
         .filter(|_| !is_planted("idempotency-key-ignored"));
     // Only this acknowledgement offers `after_keys`. A backend that handles `publish` ignores it.
-    let offers_order = key.is_some()
-        && socket.local.meta.is_some()
-        && socket.group.features().has(Feature::PublishOrder);
+    let offers_order = key.is_some() && socket.local.meta.is_some();
     let broadcast = socket.publish(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
         Ok(Some(logged)) => {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{args, libraries, plain, tree};
-use roomcast_state::{AFTER_KEYS_MAX, Feature, KEY_BYTES_MAX, TARGETS_MAX};
+use roomcast_state::{AFTER_KEYS_MAX, KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -175,11 +175,11 @@ impl Publish {
                 "the key must have at most {KEY_BYTES_MAX} bytes"
             )));
         }
-        self.check_after_keys(socket)?;
+        self.check_after_keys()?;
         check_lengths(socket, rooms.iter().chain(except))
     }
 
-    fn check_after_keys(&self, socket: &Socket) -> Result<(), Refusal> {
+    fn check_after_keys(&self) -> Result<(), Refusal> {
         match self.after_keys.len() {
             0 => Ok(()),
             _ if self.class != EventClass::Logged => {
@@ -188,11 +188,7 @@ impl Publish {
             count if count > AFTER_KEYS_MAX => Err(Refusal::invalid(format!(
                 "after_keys must have at most {AFTER_KEYS_MAX} keys"
             ))),
-            _ if socket.group.features().has(Feature::PublishOrder) => Ok(()),
-            _ => Err(Refusal::new(
-                Code::Unavailable,
-                "after_keys needs feature level 10; finish the cluster's upgrade",
-            )),
+            _ => Ok(()),
         }
     }
 

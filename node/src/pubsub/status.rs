@@ -19,10 +19,7 @@ struct Options {
 /// Validates a `status` request, and returns the operation that applies it.
 pub(super) fn operation(socket: &Socket, event: &Event) -> Result<Operation, Refusal> {
     let age_ms = read_age(event)?;
-    socket.set_status(read(event)?, age_ms).ok_or_else(|| {
-        let message = "status needs feature level 6; finish the cluster's upgrade";
-        Refusal::new(Code::Unavailable, message)
-    })
+    Ok(socket.set_status(read(event)?, age_ms))
 }
 
 /// A second argument of any other form is rejected, because it suggests a status per room.

@@ -11,7 +11,7 @@ use roomcast_proto::command::change_fences::Action;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{ChangeFences, Offset};
 use roomcast_state::queries::FenceStatus;
-use roomcast_state::{FENCE_PATTERNS_MAX, Feature, Fence, Fences, is_namespace_pattern};
+use roomcast_state::{FENCE_PATTERNS_MAX, Fence, Fences, is_namespace_pattern};
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
@@ -241,11 +241,6 @@ impl Io {
     }
 
     async fn changeable_fences(&self) -> Result<Vec<Fences>, Refusal> {
-        self.require_feature(Feature::Fences).map_err(|_| {
-            let level = Feature::Fences.level();
-            let message = format!("fences need feature level {level}: finish the upgrade");
-            Refusal::new(Code::Unavailable, message)
-        })?;
         // Another node may just have acknowledged a change. Apply rejects an empty change, and this
         // node is up to date when it sees that.
         let barriers = self
@@ -270,17 +265,8 @@ impl Io {
             if !group.holds_lease() {
                 return Err(OperationError::Unavailable.into());
             }
-            // An older member does not know the query.
-            let (fences, count) = match group.features().has(Feature::Fences) {
-                true => {
-                    group
-                        .query(FenceStatus)
-                        .await
-                        .map_err(OperationError::from)?
-                        .1
-                }
-                false => Default::default(),
-            };
+            let status = group.query(FenceStatus).await;
+            let (_, (fences, count)) = status.map_err(OperationError::from)?;
             all.push(fences);
             pending += count as u64;
         }

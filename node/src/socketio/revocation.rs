@@ -10,8 +10,8 @@ use roomcast_platform::clock::unix_ms;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::revoke::Whose;
 use roomcast_proto::command::{LiftRevocation, lift_revocation};
+use roomcast_state::Revoked;
 use roomcast_state::queries::{RevocationOf, Revocations};
-use roomcast_state::{Feature, Revoked};
 
 use super::io::Io;
 use super::operation::{Operation, OperationError, OperationResult};
@@ -56,7 +56,6 @@ impl Io {
         let lifetime = application.and_then(|it| it.state().get::<TokenLifetime>().copied());
         let revoke = revocation.into_command(lifetime.unwrap_or_default());
         let mut revoke = revoke.or(Err(OperationError::Invalid))?;
-        self.require_feature(Feature::Permissions)?;
         // An operator needs these lines to repeat revocations after a restore.
         let of = revoke.whose.as_ref().map(tracing::field::debug);
         tracing::info!(of, kept_ms = revoke.kept_ms, "revoking tokens");
@@ -95,7 +94,6 @@ impl Io {
             Whose::Identity(identity) => lift_revocation::Whose::Identity(identity),
             Whose::TokenId(id) => lift_revocation::Whose::TokenId(id),
         };
-        self.require_feature(Feature::UntrustedUsers)?;
         tracing::info!(of = ?whose, "lifting a revocation");
         let lift = LiftRevocation { whose: Some(whose) };
         let mut results = self.submit_to_all(Kind::LiftRevocation(lift)).await;
@@ -114,19 +112,6 @@ impl Io {
             lists.push(group.query(query.clone()).await?.1);
         }
         Ok(merge(lists, limit))
-    }
-
-    /// Fails unless every group has a feature.
-    pub(crate) fn require_feature(&self, feature: Feature) -> Result<(), OperationError> {
-        let mut groups = self.cluster.groups().iter();
-        if groups.all(|group| group.features().has(feature)) {
-            return Ok(());
-        }
-        tracing::warn!(
-            needed = feature.level(),
-            "an operation was rejected: the cluster's feature level is too low"
-        );
-        Err(OperationError::Unavailable)
     }
 
     async fn submit_to_all(&self, kind: Kind) -> Vec<OperationResult> {

@@ -1,9 +1,8 @@
 //! Deletes an event.
 
 use roomcast_proto::api::{DeleteEventRequest, DeleteEventResponse};
-use roomcast_state::Feature;
 
-use super::{Operations, check_feature};
+use super::Operations;
 use crate::api::messages;
 use crate::socketio::Refusal;
 
@@ -15,7 +14,6 @@ impl Operations {
     ) -> Result<DeleteEventResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let offset = messages::event_offset("offset", &request.offset)?;
-        check_feature(&io, Feature::Moderation)?;
         let deleted = io.delete_event(offset).await;
         deleted
             .map_err(|error| io.refusal(error))?

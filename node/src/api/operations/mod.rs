@@ -98,15 +98,6 @@ impl Operations {
     }
 }
 
-/// Rejects an operation that some node of the cluster may not support yet.
-fn check_feature(io: &Io, feature: roomcast_state::Feature) -> Result<(), Refusal> {
-    io.require_feature(feature).map_err(|_| {
-        let level = feature.level();
-        let message = format!("this operation needs feature level {level}: finish the upgrade");
-        Refusal::new(Code::Unavailable, message)
-    })
-}
-
 /// Checks the length of the target's room names.
 fn check_names(io: &Io, target: &Target) -> Result<(), Refusal> {
     let names = target.rooms.names().iter().chain(&target.except);

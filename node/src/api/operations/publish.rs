@@ -10,12 +10,12 @@ use roomcast_proto::api::{
     self, PublishBatchResponse, PublishRequest, PublishResponse,
     publish_batch_response::{Outcome, outcome},
 };
-use roomcast_state::{Feature, Source};
+use roomcast_state::Source;
 use roomcast_types::limits;
 use tokio::task::unconstrained;
 
 use super::batch_order::{BatchOrder, Progress};
-use super::{Operations, check_feature, check_names, to_refusal};
+use super::{Operations, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{EventClass, Io, OperationError, OperationResult, Refusal};
 use crate::spelling;
@@ -162,7 +162,6 @@ impl Operations {
         let mut broadcast = io.publish(target).key(request.key);
         if let Some(sender) = request.sender {
             broadcast = broadcast.published_by(on_behalf_of(sender)?);
-            check_feature(&io, Feature::Moderation)?;
         }
         let emitted = broadcast.emit_as(class, event.json, event.attachments);
         match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {

@@ -9,11 +9,11 @@ use roomcast_proto::api::{
     rooms_response::Room,
 };
 use roomcast_proto::offset::Offset;
+use roomcast_state::Event;
 use roomcast_state::queries::{ListedSocket, RoomNames, RoomSizes};
-use roomcast_state::{Event, Feature};
 use roomcast_types::limits;
 
-use super::{Operations, check_feature, check_lengths, check_names, to_refusal};
+use super::{Operations, check_lengths, check_names, to_refusal};
 use crate::api::messages;
 use crate::socketio::{HistoryFrom, HistoryQuery, Io, Refusal};
 
@@ -113,7 +113,6 @@ impl Operations {
         let io = self.io(request.namespace.clone())?;
         let page = rooms_query(&io, &request)?;
         let limit = page.limit - 1;
-        check_feature(&io, Feature::RoomSizes)?;
         let (_, mut rooms) = io.query(RoomSizes { page }).await?;
         io.take_turn(rooms.len() / 4).await;
         let next = end_page(&mut rooms, limit, |room| &room.0);
@@ -155,8 +154,7 @@ impl Operations {
         })
     }
 
-    /// gRPC has no method of its own for one event, because a new method would break the Rust
-    /// implementations of the released service.
+    /// Serves a history request that names one event, which is how gRPC reads it.
     async fn history_of_one(&self, request: HistoryRequest) -> Result<HistoryResponse, Refusal> {
         let has_start = request.from.is_some() || !request.before.is_empty();
         if has_start || !request.room.is_empty() || request.limit != 0 {
@@ -176,7 +174,6 @@ impl Operations {
     pub(crate) async fn event(&self, namespace: String, offset: &str) -> Result<Logged, Refusal> {
         let io = self.io(namespace)?;
         let offset = messages::event_offset("offset", offset)?;
-        check_feature(&io, Feature::Moderation)?;
         let event = io.read_event(offset).await;
         let event = event.map_err(|error| to_refusal(&io, error, "the event cannot be read"))?;
         event.map(logged).ok_or_else(messages::no_such_event)

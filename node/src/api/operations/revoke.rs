@@ -8,10 +8,10 @@ use roomcast_proto::api::{
     ActiveRevocation, LiftRevocationRequest, LiftRevocationResponse, RevocationsRequest,
     RevocationsResponse, RevokeRequest, RevokeResponse, lift_revocation_request as lift,
 };
-use roomcast_state::{Feature, Revoked};
+use roomcast_state::Revoked;
 use roomcast_types::limits;
 
-use super::{Operations, check_feature};
+use super::Operations;
 use crate::api::messages;
 use crate::socketio::{OperationError, Refusal, Revocation};
 
@@ -63,7 +63,6 @@ impl Operations {
         };
         revocation.target().map_err(Refusal::invalid)?;
         let io = self.cluster()?;
-        check_feature(&io, Feature::UntrustedUsers)?;
         match io.lift_revocation(revocation).await {
             Ok(true) => Ok(LiftRevocationResponse {}),
             Ok(false) => Err(messages::not_found("there is no such revocation")),

@@ -52,7 +52,7 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Allowed, Connect, Resume, Token, resume};
 use roomcast_proto::peer::SenderRooms;
 use roomcast_state::queries::FindSession;
-use roomcast_state::{Feature, Fence, Refusal, ResumeRefusal, Session};
+use roomcast_state::{Fence, Refusal, ResumeRefusal, Session};
 use roomcast_types::ids::{Pid, SocketId};
 use roomcast_types::limits;
 use serde_json::Value;
@@ -218,18 +218,6 @@ struct FailedResume {
     pid: Option<Pid>,
 }
 
-/// Returns those of `rooms` that the resume removed the session from.
-fn lost_rooms(
-    (local, group, recovered): &AttachedSocket,
-    mut rooms: Vec<Arc<str>>,
-) -> Vec<Arc<str>> {
-    group.with_state(|state| {
-        let session = state.own_session(&local.id).filter(|_| *recovered);
-        rooms.retain(|room| session.is_some_and(|of| !of.is_in(room)));
-    });
-    rooms
-}
-
 impl Connecting {
     /// Runs until the socket is attached and its queue is drained, or until the connect has failed.
     pub(crate) async fn run(self, auth: Option<Bytes>, auth_memory: Option<Reservation>) {
@@ -284,18 +272,16 @@ impl Connecting {
             ..ConnectParams::new(decision, recoverable, subscriber, manual)
         }
         .with_token(token.as_ref());
-        let entering = self.enter_unless_abandoned(&mut params, payload.previous, seen, new_id);
-        let (attached, before) = entering.await;
+        let entering = self.enter_unless_abandoned(&mut params, payload.previous, new_id);
+        let attached = entering.await;
         self.report(&attached, params.identity.as_deref());
         match attached {
             Ok(attached @ (.., recovered)) => {
                 if params.awaits_setup() && !recovered {
                     self.slot.await_setup();
                 }
-                let mut connection =
-                    ConnectionState::of(payload.auth.to_string().as_bytes(), token);
+                let connection = ConnectionState::of(payload.auth.to_string().as_bytes(), token);
                 drop((payload.auth, payload.named_rooms, params, auth_memory));
-                connection.lost_rooms = lost_rooms(&attached, before).into();
                 if let Some(served_by) = served_by {
                     connection.extensions.insert(served_by);
                 }
@@ -305,36 +291,26 @@ impl Connecting {
         }
     }
 
-    /// Resumes or creates the session of an admitted client. Also returns the result of
-    /// [`Self::rooms_before_resume`].
+    /// Resumes or creates the session of an admitted client.
     async fn enter(
         &self,
         params: &ConnectParams,
         previous: Option<PreviousSession>,
-        seen: Option<Arc<Session>>,
         new_id: SocketId,
-    ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
+    ) -> Result<AttachedSocket, AttachError> {
         let customer = self.customer.as_ref();
         let pending = customer.map(|(customer, counted)| counted.reserve(*customer));
         if matches!(pending, Some(None)) {
-            return (Err(AttachError::CustomerFull), Vec::new());
+            return Err(AttachError::CustomerFull);
         }
         let _share = self.connect_permit(params.identity.as_deref()).await;
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-        let stores_removals = || self.group().features().has(Feature::StoredRemovals);
-        let before = match previous.is_some() && params.allowed.is_some() && !stores_removals() {
-            true => self.rooms_before_resume(params, seen).await,
-            false => Ok(Vec::new()),
-        };
         let _queued = self.connect_queue.begin();
         let _work = self
             .session
             .account()
             .first_work(1 + (params.rooms.len() + params.granted_rooms().len()) / 2);
-        match before {
-            Ok(rooms) => (self.attach(params, previous, new_id, deadline).await, rooms),
-            Err(failure) => (Err(failure.into()), Vec::new()),
-        }
+        self.attach(params, previous, new_id, deadline).await
     }
 
     /// `seen` is the session to resume, if the client has presented its `pid`.
@@ -355,21 +331,6 @@ impl Connecting {
         };
         self.group()
             .with_settings(|settings| decision.check(settings, is_subscriber))
-    }
-
-    /// Returns the rooms of the resumed session that the client's new rights may remove. From
-    /// feature level 10 on, the session stores its removals instead.
-    async fn rooms_before_resume(
-        &self,
-        params: &ConnectParams,
-        seen: Option<Arc<Session>>,
-    ) -> Result<Vec<Arc<str>>, OperationError> {
-        let session = match params.subscriber_name() {
-            Some(name) => self.find_subscriber(params, name).await?,
-            None => seen,
-        };
-        let rooms = session.iter().flat_map(|of| of.rooms_by_right());
-        Ok(rooms.cloned().collect())
     }
 
     async fn find_subscriber(
@@ -489,7 +450,6 @@ impl Connecting {
                 session_token,
                 self.session.clone(),
                 slot.clone(),
-                group.features().has(Feature::TokenSubjects),
             ));
         }
         let socket = Socket {
@@ -592,10 +552,6 @@ impl Connecting {
             return Ok(Err(ResumeRefusal::Unknown));
         }
         let group = self.cluster.group_of(&self.namespace);
-        if params.allowed.is_some() && !group.features().has(Feature::Permissions) {
-            // An older node would keep the session in rooms that it may no longer be in.
-            return Ok(Err(ResumeRefusal::Unknown));
-        }
         // A subscriber that resumes by name gets its real `pid` from the operation's result.
         let pid = previous.pid.unwrap_or_else(|| self.cluster.entropy().pid());
         let mut offset = previous.offset;

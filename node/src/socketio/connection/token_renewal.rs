@@ -1,4 +1,4 @@
-//! Closes a connection when its token expires or is revoked, and handles the `token` event.
+//! Closes a connection when its token expires, and handles the `token` event.
 //!
 //! After the transport closes, a Socket.IO client reconnects with a fresh token. A client can avoid
 //! the reconnect by sending a fresh token in the `token` event first. The event
@@ -13,7 +13,6 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Renew, Token};
-use roomcast_state::Feature;
 use roomcast_state::queries::IsRevoked;
 use serde_json::json;
 use tokio::time::Instant;
@@ -34,8 +33,8 @@ use crate::socketio::socket::ack::Ack;
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
 
-/// The interval for checking that a socket still exists, and that neither its token nor a signing
-/// key has been withdrawn.
+/// The interval for checking that a socket still exists, and that no signing key has been
+/// withdrawn.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long before its token's deadline a client is warned, at most.
@@ -44,16 +43,15 @@ const WARNING_LEAD: Duration = Duration::from_secs(30);
 /// The interval for noticing a fresh token after a warning.
 const RENEWAL_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Closes the transport when the token of the socket in `slot` expires or is revoked.
+/// Closes the transport when the token of the socket in `slot` expires. A revocation needs no check
+/// here: the log has every token that is in effect, and ends its session.
 pub(crate) async fn enforce_expiry(
     token: Arc<SessionToken>,
     session: SessionHandle,
     slot: Weak<Slot>,
-    is_subject_logged: bool,
 ) {
     let mut warned_of = Weak::new();
-    // A fresh token may move the deadline at any time. Its revocation is checked here, because
-    // below feature level 6 the log knows only the token that the session connected with.
+    // A fresh token may move the deadline at any time.
     loop {
         let end = token.deadline();
         let now = Instant::now();
@@ -87,19 +85,8 @@ pub(crate) async fn enforce_expiry(
         let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
             return;
         };
-        // A revocation ends the sessions whose token is in the log. An older version may have
-        // renewed this token without the log, and the log has its subject only from level 10 on.
-        let Some(socket) = slot.socket() else {
-            continue;
-        };
-        if socket.has_void_grant() {
+        if let Some(socket) = slot.socket().filter(Socket::has_void_grant) {
             return socket.close_with_reason("token_expired", CloseReason::TokenExpired);
-        }
-        let key = token.revocation_key(socket.identity());
-        let is_logged = socket.with_session(|session| session.has_token(&key)) == Some(true)
-            && (is_subject_logged || key.subject.is_empty());
-        if !is_logged && socket.is_revoked(&key).await == Ok(true) {
-            return socket.close_with_reason("token_revoked", CloseReason::TokenRevoked);
         }
     }
 }
@@ -168,20 +155,18 @@ impl Socket {
                     false => Refusal::new(Code::Other("token_invalid"), rejection.message),
                 }
             })?;
-        if self.group.features().has(Feature::UntrustedUsers) {
-            let renew = Renew {
-                socket: Some(socket_ref(&self.local)),
-                token: Some(key.clone()),
-                token_data: data_claim(&token.claims),
-            };
-            if let Err(error) = self.operation(Kind::Renew(renew)).await {
-                if error == OperationError::UnknownOutcome {
-                    // The log may have the other token, and a revocation would miss this session.
-                    self.close_for_retry();
-                }
-                self.check_not_revoked(&key).await?;
-                return Err(error.into());
+        let renew = Renew {
+            socket: Some(socket_ref(&self.local)),
+            token: Some(key.clone()),
+            token_data: data_claim(&token.claims),
+        };
+        if let Err(error) = self.operation(Kind::Renew(renew)).await {
+            if error == OperationError::UnknownOutcome {
+                // The log may have the other token, and a revocation would miss this session.
+                self.close_for_retry();
             }
+            self.check_not_revoked(&key).await?;
+            return Err(error.into());
         }
         current.replace(token);
         self.count_memory();

@@ -12,7 +12,7 @@ use roomcast_proto::command::{
     DisconnectSockets, FormerSocket, Publish, Selector, SocketsJoin, SocketsLeave,
 };
 use roomcast_proto::socketio::args;
-use roomcast_state::{Feature, Source};
+use roomcast_state::Source;
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use serde::Serialize;
@@ -91,8 +91,7 @@ impl Broadcast {
         let source = self.origin.group.with_state(|state| {
             let session = state.own_session(&self.origin.socket.as_ref()?.id)?;
             let identity = session.identity.as_deref();
-            (state.features().has(Feature::UntrustedUsers))
-                .then(|| Source::client(session.id, identity, session.data.clone()))
+            Some(Source::client(session.id, identity, session.data.clone()))
         });
         self.source = source.unwrap_or_default();
         self

@@ -1,7 +1,6 @@
 //! Deletes published events (see `node/state/src/group/moderation.rs`).
 
 use roomcast_proto::offset::Offset;
-use roomcast_state::Feature;
 use serde_json::json;
 
 use super::target::Target;
@@ -28,7 +27,6 @@ impl Io {
     /// # Errors
     /// The usual errors of an operation.
     pub async fn delete_event(&self, offset: Offset) -> Result<bool, OperationError> {
-        self.require_feature(Feature::Moderation)?;
         let Some((offset, event)) = self.find_event(offset).await? else {
             return Ok(false);
         };

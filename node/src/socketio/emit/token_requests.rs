@@ -1,7 +1,7 @@
 //! Asks a user's clients on all nodes to renew their tokens.
 //!
 //! The request travels as a server event whose payload is not a valid event. No application can
-//! send that, and an earlier version rejects it without calling a handler.
+//! send that.
 
 use bytes::Bytes;
 use roomcast_cluster::{Cluster, ServerEvent};
@@ -51,7 +51,7 @@ impl Io {
         }
         let message = format!(
             "the nodes {failed:?} have not confirmed the request for new tokens: they are \
-             unreachable or run an earlier version; all other nodes have notified their clients"
+             unreachable; all other nodes have notified their clients"
         );
         Err(Refusal::new(Code::UnknownOutcome, message))
     }

@@ -7,7 +7,7 @@
 
 use roomcast_cluster::{Place, Treatment, Trial, is_large, is_too_deep, payload_bytes};
 use roomcast_proto::socketio::{Parser, binary};
-use roomcast_state::{Event, Feature};
+use roomcast_state::Event;
 
 use super::history::HistoryEntries;
 use crate::socketio::socket::Socket;
@@ -48,9 +48,7 @@ impl Socket {
             false => return None,
         };
         match treat(event, attempts_max) {
-            Treatment::Try(operation) if self.group.features().has(Feature::Trials) => {
-                Some(self.group.begin_trial(&self.local, operation))
-            }
+            Treatment::Try(operation) => Some(self.group.begin_trial(&self.local, operation)),
             _ => None,
         }
     }

@@ -7,13 +7,12 @@ use roomcast_cluster::socket_ref;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
-use roomcast_state::Feature;
 
 use crate::auth::GrantTerms;
 use crate::auth::policy::{EventLimits, Rights};
 use crate::socketio::connection::token_renewal::refusal;
 use crate::socketio::operation::Operation;
-use crate::socketio::refusal::{Code, Refusal};
+use crate::socketio::refusal::Refusal;
 use crate::socketio::socket::Socket;
 
 impl Socket {
@@ -27,10 +26,6 @@ impl Socket {
         let Some(login) = &self.connection.session_token else {
             return Err(Refusal::forbidden("a guest cannot use a room token"));
         };
-        if !self.group.features().has(Feature::UntrustedUsers) {
-            let message = "room tokens need feature level 6; finish the cluster's upgrade";
-            return Err(Refusal::new(Code::Unavailable, message));
-        }
         let grant = login
             .verify_room_token(token, self.namespace(), &room)
             .await;

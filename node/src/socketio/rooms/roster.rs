@@ -8,7 +8,7 @@ use roomcast_cluster::{RoomWatch, Stamped, socket_ref};
 use roomcast_platform::memory::Pool;
 use roomcast_proto::command::{SetStatus, op::Kind};
 use roomcast_proto::offset::Offset;
-use roomcast_state::{Event, Feature, Source};
+use roomcast_state::{Event, Source};
 use roomcast_types::ids::Position;
 use serde::Serialize;
 use tokio_util::task::AbortOnDropHandle;
@@ -19,17 +19,15 @@ use crate::socketio::operation::{Operation, OperationError};
 use crate::socketio::socket::Socket;
 
 impl Socket {
-    /// Replaces the socket's status with JSON text, or removes it if the text is empty. Returns
-    /// `None` if a node of the cluster does not know the operation.
-    pub(crate) fn set_status(&self, status: Bytes, age_ms: u64) -> Option<Operation> {
-        let is_supported = self.group.features().has(Feature::UntrustedUsers);
+    /// Replaces the socket's status with JSON text, or removes it if the text is empty.
+    pub(crate) fn set_status(&self, status: Bytes, age_ms: u64) -> Operation {
         let socket = Some(socket_ref(&self.local));
         let kind = Kind::SetStatus(SetStatus {
             socket,
             status,
             age_ms,
         });
-        is_supported.then(|| self.operation(kind))
+        self.operation(kind)
     }
 
     /// Wakes a watch when this socket is gone, unless the result has been dropped.

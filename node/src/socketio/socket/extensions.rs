@@ -60,8 +60,6 @@ pub(crate) struct ConnectionState {
     read: OnceLock<Box<(Value, Reservation)>>,
     /// The client's token, if the node checks tokens.
     pub(crate) session_token: Option<Arc<SessionToken>>,
-    /// The rooms that this resume removed the session from.
-    pub(crate) lost_rooms: Box<[Arc<str>]>,
     pub(crate) move_notices: MoveNotices,
     /// The application's values.
     pub(crate) extensions: Extensions,

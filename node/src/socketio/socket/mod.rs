@@ -24,8 +24,8 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Acknowledge, Join, Leave};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
+use roomcast_state::Session;
 use roomcast_state::queries::FindSession;
-use roomcast_state::{Feature, Session};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::Serialize;
@@ -221,15 +221,6 @@ impl Socket {
             .with_state(|state| state.own_session(&self.local.id).map(read))
     }
 
-    /// Returns the rooms that this resume removed the session from.
-    pub(crate) fn lost_rooms(&self) -> Vec<String> {
-        self.connection
-            .lost_rooms
-            .iter()
-            .map(ToString::to_string)
-            .collect()
-    }
-
     /// Whether a room is, or was, the private room of a session.
     pub(crate) fn is_private_room(&self, room: &str) -> bool {
         SocketId::parse(room).is_some_and(|id| {
@@ -285,14 +276,12 @@ impl Socket {
     /// leave fails, the connection is closed, and the client's resume removes the rooms.
     pub(crate) fn leave_forbidden(&self, rooms: Vec<String>) {
         let socket = self.clone();
-        let is_stored = self.group.features().has(Feature::StoredRemovals);
         let leave = self.leave_because(rooms.clone(), Cause::Permission);
         leave.issue(move |result, _| match result {
-            Ok(Completed { offset, .. }) if is_stored => {
+            Ok(Completed { offset, .. }) => {
                 let at = Position::new(offset.index, offset.op);
                 (socket.local).announce_lost_permission(at, &rooms, offset.epoch);
             }
-            Ok(_) => socket.emit_left(rooms),
             Err(_) => socket.close_for_retry(),
         });
     }
