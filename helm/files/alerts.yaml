@@ -255,7 +255,7 @@ groups:
           description: "check the application's log, and whether it responds within webhook-deadline; see docs/guides/webhooks.md"
           manual: "guides/webhooks.md"
       - alert: RoomcastNoNodeReady
-        expr: "max by (cluster, namespace, job) (roomcast_accepting_clients or roomcast_ready) < 1"
+        expr: "max by (cluster, namespace, job) (roomcast_accepting_clients) < 1"
         for: 1m
         labels:
           severity: critical

@@ -328,23 +328,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="RoomcastNoNodeReady"}', value: 1}
 
-  - name: a ready gateway of an earlier version counts as accepting clients
-    interval: 1m
-    input_series:
-      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 1x10
-      - series: 'roomcast_accepting_clients{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 0x10
-      - series: 'roomcast_voters{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 3x10
-      - series: 'roomcast_voters_up{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 3x10
-      - series: 'roomcast_ready{namespace="rooms",pod="rel-roomcast-gateway-a"}'
-        values: 1x10
-    promql_expr_test:
-      - expr: count by (alertname) (ALERTS{alertstate="firing",severity="critical"})
-        eval_time: 8m
-
   - name: a warning precedes a full state, whose rejections raise one critical alert
     interval: 1m
     input_series:

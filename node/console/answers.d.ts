@@ -89,11 +89,10 @@ export interface Now {
   log_disk_bytes: number | null;
   sessions: number | null;
   sessions_max: number | null;
-  // Version 0.3.0 lacks these keys.
-  state_bytes?: number | null;
-  state_max_bytes?: number | null;
-  backup_age_seconds?: number | null;
-  backup_overdue?: number | null;
+  state_bytes: number | null;
+  state_max_bytes: number | null;
+  backup_age_seconds: number | null;
+  backup_overdue: number | null;
 }
 
 export interface Series {

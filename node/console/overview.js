@@ -75,9 +75,7 @@ function state(members) {
 function backup(members) {
   const age = (/** @type {Now} */ now) => now.backup_age_seconds ?? Number.MAX_VALUE;
   const overdue = (/** @type {Now} */ now) => now.backup_overdue ?? 0;
-  // An older version lacks the key, and cannot tell whether there is a backup.
-  const informed = members.filter((now) => "backup_age_seconds" in now);
-  const newest = informed.sort((a, b) => age(a) - age(b) || overdue(b) - overdue(a)).at(0);
+  const newest = [...members].sort((a, b) => age(a) - age(b) || overdue(b) - overdue(a)).at(0);
   if (!newest) return null;
   const isRecorded = known(newest.backup_age_seconds);
   const when = isRecorded ? `${lasted(age(newest) * 1000)} ago` : "none recorded";

@@ -29,58 +29,46 @@ static BARE_ORDER: [HeaderName; 3] = [HOST, SEC_WEBSOCKET_VERSION, SEC_WEBSOCKET
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[repr(u8)]
 pub enum ClientKind {
-    /// Not detected: the session was not opened on a client port, it was opened by an older node,
-    /// or offsets are enabled for all clients and it is not the JavaScript library.
+    /// Not detected: the session was not opened on a client port, or offsets are enabled for all
+    /// clients and it is not the JavaScript library.
     #[default]
-    Unjudged = 0,
+    Unjudged,
     /// A client that sends `roomcast=1`, as `roomcast-client` does.
-    Roomcast = 1,
-    /// Sent only by older nodes, for some clients that are now [`Self::Other`].
-    Library = 2,
+    Roomcast,
     /// JavaScript on polling: `EIO`, `transport` and a random `t`, in that order
     /// (engine.io-client, `transports/polling.ts`, `uri`).
-    ScriptPolling = 3,
-    /// Sent only by older nodes, for some clients that are now [`Self::ScriptPolling`].
-    ScriptPollingDigits = 4,
-    /// Like [`Self::Library`].
-    OtherPolling = 5,
+    ScriptPolling,
     /// JavaScript in a browser, starting on WebSocket. `EIO` precedes `transport`, `t` is absent or
     /// random (`transports/websocket.ts`, `uri`), and `Origin` is set. The `User-Agent` starts with
     /// `Mozilla/`, or a web view with a custom name offers the browsers' compression extension.
-    Browser = 6,
+    Browser,
     /// JavaScript in React Native, starting on WebSocket. Like a browser, but the `User-Agent` is
     /// `okhttp/…` or absent.
-    ReactNative = 7,
+    ReactNative,
     /// JavaScript in Node.js: no `Origin`, and the extension that the `ws` package offers. Dart
     /// offers the same extension but also sends `Cache-Control` (`websocket_impl.dart`, `connect`).
-    Node = 8,
+    Node,
     /// Any other client.
-    Other = 9,
-    /// Like [`Self::Library`].
-    Dart = 10,
-    /// A WebSocket handshake without identifying headers: the first release of `roomcast-client`,
-    /// which supports recovery. Unity and .NET 5 and 6 look the same and ignore the extra argument.
-    Bare = 11,
+    Other,
+    /// A WebSocket handshake without identifying headers: Unity, .NET 5 and 6, or a hand-written
+    /// client. Those libraries ignore the extra argument with the offset.
+    Bare,
 }
 
 impl ClientKind {
     /// All kinds, indexed by discriminant.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 8] = [
         Self::Unjudged,
         Self::Roomcast,
-        Self::Library,
         Self::ScriptPolling,
-        Self::ScriptPollingDigits,
-        Self::OtherPolling,
         Self::Browser,
         Self::ReactNative,
         Self::Node,
         Self::Other,
-        Self::Dart,
         Self::Bare,
     ];
 
-    /// Returns the kind with this discriminant, or `Unjudged` for one that only a newer node knows.
+    /// Returns the kind with this discriminant, or `Unjudged` if there is none.
     #[must_use]
     pub fn numbered(number: u32) -> Self {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
@@ -88,15 +76,10 @@ impl ClientKind {
     }
 
     /// Whether the client is the JavaScript library.
-    #[doc(hidden)]
     pub const fn is_javascript(self) -> bool {
         matches!(
             self,
-            Self::ScriptPolling
-                | Self::ScriptPollingDigits
-                | Self::Browser
-                | Self::ReactNative
-                | Self::Node
+            Self::ScriptPolling | Self::Browser | Self::ReactNative | Self::Node
         )
     }
 
@@ -107,12 +90,11 @@ impl ClientKind {
             Self::Unjudged
             | Self::Roomcast
             | Self::ScriptPolling
-            | Self::ScriptPollingDigits
             | Self::Browser
             | Self::ReactNative
             | Self::Node
             | Self::Bare => true,
-            Self::Library | Self::OtherPolling | Self::Other | Self::Dart => false,
+            Self::Other => false,
         }
     }
 
@@ -124,7 +106,6 @@ impl ClientKind {
     }
 
     /// Maximum number of attachments that the client is expected to accept in one packet.
-    #[doc(hidden)]
     pub const fn attachments_max(self) -> usize {
         match self {
             Self::Roomcast | Self::Bare => Limits::CLIENT.attachments_max,
@@ -136,7 +117,7 @@ impl ClientKind {
     /// Maximum number of packets that the client is known to accept in one polling response.
     pub(crate) const fn payload_packets_max(self) -> usize {
         match self {
-            Self::ScriptPolling | Self::ScriptPollingDigits => limits::PAYLOAD_PACKETS_LARGE_MAX,
+            Self::ScriptPolling => limits::PAYLOAD_PACKETS_LARGE_MAX,
             _ => limits::PAYLOAD_PACKETS_MAX,
         }
     }
@@ -156,21 +137,16 @@ impl ClientKind {
         match self {
             Self::Unjudged => "unjudged",
             Self::Roomcast => "roomcast",
-            Self::Library => "library",
             Self::ScriptPolling => "script_polling",
-            Self::ScriptPollingDigits => "script_polling_digits",
-            Self::OtherPolling => "other_polling",
             Self::Browser => "browser",
             Self::ReactNative => "react_native",
             Self::Node => "node",
             Self::Other => "other",
-            Self::Dart => "dart",
             Self::Bare => "bare",
         }
     }
 
     /// Detects the kind from a handshake request. `query` is the raw query string.
-    #[doc(hidden)]
     pub fn detect(query: &str, headers: &HeaderMap, transport: Transport, now: SystemTime) -> Self {
         let agent = text(headers, USER_AGENT).unwrap_or_default();
         if query

@@ -100,17 +100,14 @@ impl Counters {
         self.outbox_full.fetch_add(1, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn handshake_rejected(&self) {
         self.handshakes_rejected.fetch_add(1, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn handshake_bad(&self) {
         self.bad_handshakes.fetch_add(1, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn connection_rejected(&self) {
         self.connections_refused.fetch_add(1, Relaxed);
     }

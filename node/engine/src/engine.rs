@@ -71,21 +71,18 @@ impl Engine {
     }
 
     /// Makes the sessions draw on a node's memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_memory(self, memory: Arc<Memory>) -> Self {
         Self { memory, ..self }
     }
 
     /// The pools that the sessions draw on.
-    #[doc(hidden)]
     #[must_use]
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
     /// Enables optional wire formats.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_wire(self, wire: WireOptions) -> Self {
         let pacer = WritePacer::new(wire.write_interval);
@@ -97,7 +94,6 @@ impl Engine {
     }
 
     /// The optional wire formats that handshakes may select.
-    #[doc(hidden)]
     #[must_use]
     pub fn wire(&self) -> WireOptions {
         self.wire
@@ -136,7 +132,6 @@ impl Engine {
     }
 
     /// Like [`Self::serve_websocket`], but the returned future holds no handshake state.
-    #[doc(hidden)]
     pub fn open_websocket<R, W>(
         &self,
         connection: Negotiated<R, W>,
@@ -237,7 +232,6 @@ impl Engine {
     }
 
     /// Sets the node ID. The node accepts no sessions before it has one.
-    #[doc(hidden)]
     pub fn set_node(&self, node: NodeId) {
         self.node.store(node, Ordering::Relaxed);
     }

@@ -15,8 +15,8 @@ use crate::sid::Sid;
 pub enum Forwarded {
     /// A GET with its stamp: see [`crate::polling::Polling::get`].
     Get(String),
-    /// A POST with its payload.
-    Post(Bytes),
+    /// A POST with its stamp and its payload: see [`crate::polling::Upload::handle`].
+    Post(String, Bytes),
     /// A POST whose body was truncated or has a forbidden content type.
     BrokenPost,
 }
@@ -30,17 +30,6 @@ pub trait Owners: Send + Sync {
     /// # Errors
     /// The owner's error, or [`RequestError::Unknown`] if the owner is unreachable.
     async fn forward(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError>;
-
-    /// Forwards a POST with its stamp, for which the released [`Forwarded::Post`] has no place.
-    #[doc(hidden)]
-    async fn forward_post(
-        &self,
-        sid: Sid,
-        _stamp: String,
-        body: Bytes,
-    ) -> Result<(), RequestError> {
-        self.forward(sid, Forwarded::Post(body)).await.map(drop)
-    }
 
     /// Starts a WebSocket upgrade of a session on its owner.
     ///
@@ -62,7 +51,10 @@ impl Engine {
         let polling = self.polling(sid)?;
         match request {
             Forwarded::Get(stamp) => polling.get(stamp).await,
-            Forwarded::Post(body) => polling.post()?.handle(body).await.map(|()| Bytes::new()),
+            Forwarded::Post(stamp, body) => {
+                polling.post()?.handle(stamp, body).await?;
+                Ok(Bytes::new())
+            }
             Forwarded::BrokenPost => {
                 drop(polling.post()?);
                 Ok(Bytes::new())

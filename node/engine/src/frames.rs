@@ -145,7 +145,6 @@ impl Frames {
 
     /// The frames of one recipient of a shared payload. `head` and `tail` enclose the payload's
     /// first message.
-    #[doc(hidden)]
     #[must_use]
     pub fn around(head: &[u8], payload: &Arc<SharedPayload>, tail: &[u8]) -> Arc<Self> {
         let spliced = Spliced::new(head, Arc::clone(payload), tail);
@@ -247,7 +246,6 @@ impl Frames {
     }
 
     /// The memory of the frames, without a shared payload.
-    #[doc(hidden)]
     #[must_use]
     pub fn own_bytes(&self) -> usize {
         limits::QUEUE_ITEM_BYTES

@@ -81,7 +81,6 @@ pub trait Handler: Send {
     }
 
     /// Whether messages that `on_message` has accepted are still being handled.
-    #[doc(hidden)]
     fn has_backlog(&self) -> bool {
         false
     }

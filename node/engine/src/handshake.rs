@@ -27,8 +27,9 @@ pub struct Handshake {
 }
 
 impl Handshake {
-    /// Creates a handshake that keeps only the headers that describe the client.
-    #[doc(hidden)]
+    /// Creates a handshake that keeps only the headers that describe the client. An application
+    /// needs this only to test its handlers.
+    #[must_use]
     pub fn new(mut query: Vec<(String, String)>, headers: &HeaderMap, remote: SocketAddr) -> Self {
         // The query lives as long as the connection.
         query.shrink_to_fit();
@@ -49,7 +50,6 @@ impl Handshake {
     }
 
     /// Whether the client uses Engine.IO 3, and therefore Socket.IO 2.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_eio3(&self) -> bool {
         self.query("EIO") == Some(v3::VERSION)

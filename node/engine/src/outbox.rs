@@ -112,7 +112,6 @@ pub struct Closed;
 
 /// The send queue of one session.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Outbox {
     state: Mutex<State>,
     /// Wakes the session task: see [`Outbox::wake_task`].

@@ -64,7 +64,6 @@ enum Lifecycle {
 }
 
 impl SessionHandle {
-    #[doc(hidden)]
     pub fn new(
         sid: Sid,
         limits: OutboxLimits,
@@ -119,7 +118,6 @@ impl SessionHandle {
     }
 
     /// Like [`Self::try_push`] for a broadcast event, which may wait for the write interval.
-    #[doc(hidden)]
     pub fn try_push_event(&self, frames: &Arc<Frames>) -> Result<(), PushError> {
         self.push(frames, Urgency::Paced)
     }
@@ -155,7 +153,6 @@ impl SessionHandle {
     ///
     /// Returns false if the session closes first, and for Engine.IO 3, whose clients send no PONG.
     /// The ping timeout bounds the wait.
-    #[doc(hidden)]
     pub async fn round_trip(&self) -> bool {
         if self.sid().is_eio3() || self.0.outbox.flushed().await.is_err() {
             return false;
@@ -186,7 +183,6 @@ impl SessionHandle {
     }
 
     /// The session's use of the node's memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn account(&self) -> &Account {
         &self.0.outbox.account
@@ -224,7 +220,6 @@ impl SessionHandle {
     }
 
     /// Sets the client kind, as detected from the handshake or from a later packet.
-    #[doc(hidden)]
     pub fn set_client(&self, kind: ClientKind) {
         self.0.client.store(kind as u8, Relaxed);
     }
@@ -237,7 +232,6 @@ impl SessionHandle {
 
     /// Closes the session as overloaded. The close frame adds that the cluster's memory is full, so
     /// that the client knows that another node would not help.
-    #[doc(hidden)]
     pub fn close_for_full_memory(&self) {
         self.0.is_memory_full.store(true, Relaxed);
         self.begin_close(CloseReason::Overloaded);
@@ -250,7 +244,6 @@ impl SessionHandle {
     }
 
     /// Like [`Self::close`], but first queues a small message, even if the outbox is full.
-    #[doc(hidden)]
     pub fn close_after(&self, last: &Arc<Frames>, reason: CloseReason) {
         self.0.outbox.push_last(last);
         self.begin_close(reason);
@@ -265,7 +258,6 @@ impl SessionHandle {
     }
 
     /// Makes the client reconnect, and keeps reading from it until it has left.
-    #[doc(hidden)]
     pub async fn request_reconnect(&self) {
         if self.ask_to_close() {
             timeout(limits::RECONNECT_DEADLINE, self.closed())
@@ -291,7 +283,6 @@ impl SessionHandle {
     }
 
     /// Whether the session uses WebSocket rather than long-polling.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_websocket(&self) -> bool {
         self.0.outbox.is_websocket()
@@ -324,7 +315,6 @@ impl SessionHandle {
         self.0.link.as_deref()
     }
 
-    #[doc(hidden)]
     pub fn outbox(&self) -> &Outbox {
         &self.0.outbox
     }
@@ -333,7 +323,6 @@ impl SessionHandle {
         &self.0.counters
     }
 
-    #[doc(hidden)]
     pub fn is_in_namespace(&self) -> bool {
         self.0.in_namespace.load(Relaxed)
     }
@@ -355,7 +344,6 @@ impl SessionHandle {
     }
 
     /// Waits until the session starts closing. Only the session task may poll this.
-    #[doc(hidden)]
     pub async fn closing(&self) -> CloseReason {
         poll_fn(|cx| {
             self.0.outbox.register_task(cx);

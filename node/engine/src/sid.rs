@@ -6,8 +6,7 @@ use std::fmt;
 use roomcast_proto::base36::Base36;
 use roomcast_types::ids::{Entropy, NodeId, SocketId};
 
-/// Ends the ID of an Engine.IO 3 session. Every node thereby knows the session's protocol. A node
-/// of version 0.1.0 cannot parse such an ID, so it never takes over a session that it cannot serve.
+/// Ends the ID of an Engine.IO 3 session. Every node thereby knows the session's protocol.
 const EIO3_SUFFIX: &str = ".3";
 
 /// The ID of an Engine.IO session, formatted as `<node, base 36>.<22 characters of base64>`.
@@ -38,7 +37,6 @@ impl Sid {
     }
 
     /// Whether the session uses Engine.IO 3.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_eio3(&self) -> bool {
         self.is_eio3

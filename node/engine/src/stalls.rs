@@ -16,7 +16,6 @@ const KERNEL_BYTES: usize = 2 * limits::SEND_BUFFER_BYTES as usize;
 
 impl Engine {
     /// Closes stalled connections whenever their memory is needed. Never returns.
-    #[doc(hidden)]
     pub async fn close_stalled(self: Arc<Self>) {
         loop {
             sleep(limits::STALL_DEADLINE / STALL_CHECKS as u32).await;

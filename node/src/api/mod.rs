@@ -15,18 +15,3 @@ pub(crate) mod messages;
 pub(crate) mod operations;
 mod paced;
 mod until;
-
-// Released paths.
-#[doc(hidden)]
-pub use self::http::{
-    Access, AdminError, AdminSource, ApiListener, BackendReport, BackupStream, CONNECTIONS_MAX,
-    Extra, GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, SnapshotReport,
-    StatusSource, Trust, json, router, serve,
-};
-/// The HTTP client, under its released path and names.
-#[doc(hidden)]
-pub mod client {
-    pub use roomcast_platform::request::{
-        ApiRequest as Asked, RequestError, request, request_trusting,
-    };
-}

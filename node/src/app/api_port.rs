@@ -7,7 +7,7 @@ use roomcast_platform::shutdown::Tasks;
 
 use super::{Node, NodeHandle, ServeError, secrets};
 use crate::api::grpc;
-use crate::api::http::{self, Access, ApiAuth, Services};
+use crate::api::http::{self, ApiAuth, Services};
 use crate::config::{Mode, NodeConfig};
 
 /// Returns the API port's router. Its health and reflection streams end when `tasks` stop.
@@ -42,6 +42,6 @@ pub(super) fn auth(config: &NodeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeE
             Ok(ApiAuth::watching(tokens, config.api.open))
         }
         (None, Mode::Development) => Ok(ApiAuth::for_development(config.sites())),
-        (None, Mode::Production) => Ok(ApiAuth::new(Access::Closed)),
+        (None, Mode::Production) => Ok(ApiAuth::closed()),
     }
 }

@@ -174,7 +174,7 @@ async fn post(
         received = receive(request, shared.engine.max_payload(), &mut payer) => received,
     };
     match received {
-        Ok(body) => handled(upload.handle_once(stamp, body).await),
+        Ok(body) => handled(upload.handle(stamp, body).await),
         Err(ReceiveError::TooLarge) => {
             upload.refuse();
             metrics::protocol_errors("too_large").increment(1);
@@ -204,7 +204,12 @@ async fn forward(
         received.unwrap_or(Err(ReceiveError::Aborted))
     };
     match received {
-        Ok(body) => handled(owners.forward_post(sid, stamp, body).await),
+        Ok(body) => handled(
+            owners
+                .forward(sid, Forwarded::Post(stamp, body))
+                .await
+                .map(drop),
+        ),
         Err(ReceiveError::TooLarge) => {
             metrics::protocol_errors("too_large").increment(1);
             Ok(empty(StatusCode::PAYLOAD_TOO_LARGE))

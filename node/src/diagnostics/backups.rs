@@ -102,7 +102,6 @@ impl BackupWatch {
                 self.learn(time(&response.body));
                 true
             }
-            // Versions before 0.4.0 respond with 404.
             Ok(_) | Err(_) => false,
         }
     }

@@ -49,8 +49,8 @@ struct Gateways {
 struct Watched {
     address: String,
     host: Option<String>,
-    /// Whether its version announces a shutdown; `None` until it has responded once.
-    announces: Option<bool>,
+    /// Whether it has responded to the query for its host name.
+    has_responded: bool,
     /// When this node first saw it in the Raft log.
     seen_at: Instant,
     /// When it left the Raft log.
@@ -77,7 +77,7 @@ impl Gateways {
             let watched = Watched {
                 address: gateway.address.clone(),
                 host: None,
-                announces: None,
+                has_responded: false,
                 seen_at: now,
                 lost_at: None,
                 may_replace: !is_restart,
@@ -135,7 +135,7 @@ impl Gateways {
             let is_restarted = registered.iter().any(|new| new.address == watched.address);
             let lost_for = now.duration_since(*watched.lost_at.get_or_insert(now));
             let is_recent = lost_for < limits::LOST_GATEWAY_REPORTED_FOR;
-            is_recent && !is_restarted && !watched.is_replaced && watched.announces != Some(false)
+            is_recent && !is_restarted && !watched.is_replaced
         });
     }
 
@@ -212,10 +212,7 @@ impl GatewayWatch {
         };
         let poll = async {
             loop {
-                tokio::join!(
-                    self.probe_new_gateways(cluster),
-                    self.find_replaced(cluster)
-                );
+                tokio::join!(self.query_hosts(cluster), self.find_replaced(cluster));
                 self.poll_members(cluster).await;
                 cluster.consensus().cadence().sleep(CHECK_INTERVAL).await;
             }
@@ -223,18 +220,18 @@ impl GatewayWatch {
         tokio::join!(observe, poll);
     }
 
-    /// A gateway of an earlier version never announces its shutdown, and must not count as lost.
-    async fn probe_new_gateways(&self, cluster: &Cluster) {
-        let is_new = |of: &Watched| of.announces.is_none() && of.lost_at.is_none();
-        let new = self.0.lock().ids(is_new);
-        let responses = join_all(new.iter().map(|id| probe(cluster, *id))).await;
+    /// Asks new gateways for their host names, which a lost gateway can no longer report.
+    async fn query_hosts(&self, cluster: &Cluster) {
+        let new = self
+            .0
+            .lock()
+            .ids(|of| !of.has_responded && of.lost_at.is_none());
+        let query = |id: &NodeId| remote::query_one::<Profile>(cluster, *id, profiles::PATH);
+        let responses = join_all(new.iter().map(query)).await;
         let mut gateways = self.0.lock();
         for (id, response) in new.iter().zip(responses) {
-            if let (Some(watched), Some((announces, host))) =
-                (gateways.watched.get_mut(id), response)
-            {
-                watched.announces = Some(announces);
-                watched.host = host;
+            if let (Some(watched), Ok(profile)) = (gateways.watched.get_mut(id), response) {
+                (watched.has_responded, watched.host) = (true, profile.host);
             }
         }
     }
@@ -274,13 +271,6 @@ pub(crate) async fn announce_shutdown(cluster: &Cluster) {
     }
 }
 
-/// Returns whether a gateway announces its shutdown, and its host name.
-async fn probe(cluster: &Cluster, node: NodeId) -> Option<(bool, Option<String>)> {
-    let announces = exchange(cluster, node, &[]).await.ok()?.status == 200;
-    let profile = remote::query_one::<Profile>(cluster, node, profiles::PATH).await;
-    Some((announces, profile.ok().and_then(|it| it.host)))
-}
-
 async fn exchange(
     cluster: &Cluster,
     node: NodeId,
@@ -301,7 +291,7 @@ fn json(ids: &[NodeId]) -> Bytes {
     Bytes::from(serde_json::to_vec(ids).expect("a list of node ids serializes to JSON"))
 }
 
-/// The error response of an earlier version counts as an empty list.
+/// An error response counts as an empty list.
 fn ids(json: &[u8]) -> Vec<NodeId> {
     serde_json::from_slice(json).unwrap_or_default()
 }
@@ -418,15 +408,6 @@ mod tests {
         let mut gateways = with_lost_gateway(now);
         gateways.depart(vec![7]);
         gateways.update(&[], now);
-        assert_eq!(gateways.lost().count(), 0);
-    }
-
-    #[test]
-    fn a_gateway_of_an_earlier_version_is_never_lost() {
-        let mut gateways = Gateways::default();
-        gateways.watch(&at(7, "a:1"), Instant::now());
-        gateways.watched.get_mut(&7).unwrap().announces = Some(false);
-        gateways.update(&[], Instant::now());
         assert_eq!(gateways.lost().count(), 0);
     }
 

@@ -43,11 +43,9 @@ pub(crate) struct Problem {
     /// The manual page with details.
     pub(crate) see: String,
     /// Sentences that name the nodes, groups or addresses concerned.
-    #[serde(default)]
     pub(crate) details: BTreeSet<String>,
     /// For a consequence, the index of its root cause in `problems`. A root cause has the level of
     /// its worst consequence.
-    #[serde(default)]
     pub(crate) caused_by: Option<usize>,
 }
 
@@ -56,16 +54,12 @@ pub(crate) struct Problem {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct Problems {
     pub(crate) problems: Vec<Problem>,
-    #[serde(default)]
     pub(crate) unreached: Vec<Unreached>,
     /// Round trips from each node that responded to each member.
-    #[serde(default)]
     pub(crate) round_trips: Vec<RoundTrip>,
     /// Settings that are valid but almost certainly wrong. They do not count as problems.
-    #[serde(default)]
     pub(crate) config_warnings: Vec<ConfigWarning>,
     /// The known host names of the nodes.
-    #[serde(default)]
     pub(crate) hosts: Vec<NodeHost>,
 }
 

@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 use super::hosts::{NodeHost, NodeName};
 
 /// API clients cannot send this request, because every request that a node forwards has a query.
-/// Earlier versions respond with 404.
 pub(super) const PATH: &str = "/peer/profile";
 /// The name of the alert rule for differing access settings.
 pub(super) const RULE: &str = "AccessSettingsDiffer";
@@ -27,7 +26,6 @@ const NAMED_MAX: usize = 10;
 
 /// What a node reports about itself.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[serde(default)]
 pub(super) struct Profile {
     pub(super) node: NodeId,
     pub(super) gateway: bool,

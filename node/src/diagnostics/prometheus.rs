@@ -66,10 +66,7 @@ fn condition(rule: &Rule) -> (String, String) {
             Some(others) => format!("{{{name}!~\"{others}\"}}"),
             None => format!("{{{name}=\"{value}\"}}"),
         });
-    let mut series = format!("{}{}", rule.metric, label.unwrap_or_default());
-    if let Some(earlier) = rule.earlier_metric {
-        series = format!("{series} or {earlier}");
-    }
+    let series = format!("{}{}", rule.metric, label.unwrap_or_default());
     match rule.condition {
         Condition::Above(bound) => (series, format!(" > {bound}")),
         Condition::Below(bound) => (series, format!(" < {bound}")),

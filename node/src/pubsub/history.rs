@@ -8,7 +8,7 @@ use roomcast_types::limits;
 use serde::Deserialize;
 
 use super::reply::{Code, Refusal, reply};
-use super::request::{parse_offset, query_options, room_name};
+use super::request::{self, parse_offset, room_name};
 use crate::socketio::{
     Ack, Event, HistoryEntries, HistoryFrom, HistoryQuery, OperationError, Socket,
 };
@@ -62,7 +62,7 @@ pub(crate) async fn respond(
 
 fn read(event: &Event) -> Result<(String, HistoryQuery), Refusal> {
     let room = room_name(event)?;
-    let options: Options = query_options(event)?;
+    let options: Options = request::options(event)?;
     let limit = options
         .limit
         .map_or(limits::HISTORY_PAGE_MAX, |it| it as usize);

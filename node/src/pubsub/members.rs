@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::reply::Refusal;
-use super::request::{query_options, room_name};
+use super::request::{self, room_name};
 use crate::socketio::{Ack, Event, OperationError, Socket};
 use crate::spelling;
 
@@ -45,7 +45,7 @@ pub(crate) async fn respond(
 }
 
 async fn read(socket: &Socket, room: String, event: &Event) -> Result<String, Refusal> {
-    let options: Options = query_options(event)?;
+    let options: Options = request::options(event)?;
     let after = match &options.after {
         None => None,
         Some(text) => Some(

@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
-use roomcast_proto::socketio::{args, libraries, plain, tree};
+use roomcast_proto::socketio::{args, libraries, plain};
 use roomcast_state::{AFTER_KEYS_MAX, KEY_BYTES_MAX, TARGETS_MAX};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 use super::reply::{Code, Refusal};
 use crate::socketio::{Audience, Event, EventClass, Socket, Target, UnloggedClass};
@@ -33,30 +32,15 @@ pub(crate) fn required<T: DeserializeOwned>(
     argument(event, index, what)?.ok_or_else(|| Refusal::invalid(format!("{what} is missing")))
 }
 
-/// Reads the options of a `history`, `members` or `presence` request.
-pub(super) fn query_options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
-    match event.args.get(1) {
-        Some(raw) if raw == spelling::EMPTY => Ok(T::default()),
-        _ => Ok(argument(event, 1, "the options")?.unwrap_or_default()),
-    }
-}
-
-/// Reads the options of a `join` or `leave`. Released clients may send any value there, so a value
-/// that is not an object is ignored, unless it is meant as a starting point.
+/// Reads the second argument, which is absent or an object of options.
 pub(super) fn options<T: DeserializeOwned + Default>(event: &Event) -> Result<T, Refusal> {
-    match event.args.get(1) {
-        Some(raw) if raw.trim_ascii_start().starts_with(b"{") => required(event, 1, "the options"),
-        Some(raw) if tree::read(raw).is_ok_and(|other| is_starting_point(&other)) => Err(
-            Refusal::invalid("the options must be an object, such as { after: offset }"),
-        ),
-        _ => Ok(T::default()),
-    }
-}
-
-fn is_starting_point(value: &Value) -> bool {
-    match value {
-        Value::String(text) => parse_offset(text).is_ok() || text.contains(r#""after""#),
-        other => other.pointer("/0/after").is_some(),
+    match event.args.get(1).map(|raw| raw.trim_ascii()) {
+        None | Some(b"null") => Ok(T::default()),
+        Some(raw) if raw == spelling::EMPTY.as_bytes() => Ok(T::default()),
+        Some([b'{', ..]) => required(event, 1, "the options"),
+        Some(_) => Err(Refusal::invalid(
+            "the options must be an object, such as { after: offset }",
+        )),
     }
 }
 

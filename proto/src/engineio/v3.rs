@@ -86,7 +86,6 @@ pub fn encode_payload(packets: &[Packet], accepts_binary: bool) -> Bytes {
 }
 
 /// Encodes a payload in the binary form, whatever it contains.
-#[doc(hidden)]
 #[must_use]
 pub fn encode_binary_payload(packets: &[Packet]) -> Bytes {
     encode_form(packets, true)

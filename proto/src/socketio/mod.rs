@@ -31,7 +31,6 @@ mod msgpack;
 pub mod packet;
 pub mod parser;
 pub mod plain;
-#[doc(hidden)]
 pub mod shape;
 pub mod tree;
 pub mod v2;

@@ -66,7 +66,6 @@ pub fn read(text: &[u8]) -> serde_json::Result<Value> {
 
 /// The deepest JSON that a client accepts. A session's data can have the 128 levels that serde_json
 /// reads by default, and a response wraps it in a few more.
-#[doc(hidden)]
 pub const CLIENT_DEPTH_MAX: usize = 160;
 
 /// Like [`read`], for a client, which must accept every event that a server delivers.

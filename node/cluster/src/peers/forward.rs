@@ -62,14 +62,9 @@ impl Forwarder {
         self.consensus.set(consensus);
     }
 
-    /// Sends a request, and counts its result. Only a POST has a separate `stamp`.
-    async fn count(
-        &self,
-        sid: Sid,
-        request: Forwarded,
-        stamp: String,
-    ) -> Result<Bytes, RequestError> {
-        let answered = self.send(sid, request, stamp).await;
+    /// Sends a request, and counts its result.
+    async fn count(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
+        let answered = self.send(sid, request).await;
         let result = match &answered {
             Ok(_) => "done",
             Err(RequestError::Unknown) => "unknown",
@@ -82,12 +77,7 @@ impl Forwarder {
         answered
     }
 
-    async fn send(
-        &self,
-        sid: Sid,
-        request: Forwarded,
-        stamp: String,
-    ) -> Result<Bytes, RequestError> {
+    async fn send(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
         let Ok(_permit) = self.permits.try_acquire() else {
             return Err(RequestError::Overloaded);
         };
@@ -97,10 +87,10 @@ impl Forwarder {
         let client = client.ok_or(RequestError::Unknown)?;
         let memory = &consensus.peers().memory;
         let _memory = reserve_request(&memory.connections)?;
-        let (kind, body) = match request {
-            Forwarded::Get(stamp) => (ForwardKind::Get, stamp.into()),
-            Forwarded::Post(body) => (ForwardKind::Post, body),
-            Forwarded::BrokenPost => (ForwardKind::BrokenPost, Bytes::new()),
+        let (kind, stamp, body) = match request {
+            Forwarded::Get(stamp) => (ForwardKind::Get, stamp, Bytes::new()),
+            Forwarded::Post(stamp, body) => (ForwardKind::Post, stamp, body),
+            Forwarded::BrokenPost => (ForwardKind::BrokenPost, String::new(), Bytes::new()),
         };
         let request = ForwardRequest {
             header: Some(consensus.peers().header(owner)),
@@ -177,13 +167,7 @@ fn checked(response: Result<ForwardResponse, Status>) -> Result<ForwardResponse,
 #[async_trait]
 impl Owners for Forwarder {
     async fn forward(&self, sid: Sid, request: Forwarded) -> Result<Bytes, RequestError> {
-        self.count(sid, request, String::new()).await
-    }
-
-    async fn forward_post(&self, sid: Sid, stamp: String, body: Bytes) -> Result<(), RequestError> {
-        self.count(sid, Forwarded::Post(body), stamp)
-            .await
-            .map(drop)
+        self.count(sid, request).await
     }
 
     async fn upgrade(&self, sid: Sid) -> Result<Box<dyn RemoteSession>, RequestError> {
@@ -264,20 +248,8 @@ pub(crate) async fn serve(
     let sid = Sid::parse(&request.sid);
     let sid = sid.ok_or_else(|| Status::invalid_argument("invalid session id"))?;
     let request = match kind {
-        ForwardKind::Get => {
-            let stamp = String::from_utf8(request.body.to_vec());
-            Forwarded::Get(stamp.unwrap_or_default())
-        }
-        ForwardKind::Post => {
-            let posting = async {
-                let polling = engine.polling(&sid)?;
-                polling
-                    .post()?
-                    .handle_once(request.stamp, request.body)
-                    .await
-            };
-            return Ok(response(posting.await.map(|()| Bytes::new())));
-        }
+        ForwardKind::Get => Forwarded::Get(request.stamp),
+        ForwardKind::Post => Forwarded::Post(request.stamp, request.body),
         ForwardKind::BrokenPost => Forwarded::BrokenPost,
         ForwardKind::Fetch => return Ok(response(held.fetch(sid, request.ticket))),
         ForwardKind::Release => return Ok(response(held.release(sid, request.ticket))),

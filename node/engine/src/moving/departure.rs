@@ -49,7 +49,6 @@ impl Engine {
 
 impl RemoteProbe {
     /// Records the compression that the other node has negotiated, for [`Self::carry`].
-    #[doc(hidden)]
     pub fn set_compression(&mut self, deflate: Option<Deflate>) {
         self.deflate = deflate;
     }
@@ -79,7 +78,6 @@ impl RemoteProbe {
     }
 
     /// Returns a function that drains the session, for the time when the tunnel's node stops.
-    #[doc(hidden)]
     pub fn drainer(&self) -> impl Fn() + Send + use<> {
         let session = self.polling().session().clone();
         move || {

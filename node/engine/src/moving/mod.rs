@@ -48,7 +48,6 @@ use super::wire::Deflate;
 pub trait RemoteSession: Send {
     /// Announces that the WebSocket will use compression. Returns false if the owner could not
     /// serve that through a tunnel, in which case the handshake must not accept the extension.
-    #[doc(hidden)]
     fn use_compression(&mut self, deflate: Deflate) -> bool {
         let _: Deflate = deflate;
         false
@@ -70,7 +69,6 @@ pub trait RemoteSession: Send {
     async fn in_place(self: Box<Self>);
 
     /// Returns a future that asks the owner of a tunnelled session to drain it.
-    #[doc(hidden)]
     fn drain_request(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
     }

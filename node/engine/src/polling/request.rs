@@ -107,10 +107,18 @@ impl Upload<'_> {
     /// Passes the body to the session and waits until its packets are handled, which applies
     /// backpressure to the client.
     ///
+    /// A POST that repeats a `stamp` is ignored. A browser repeats a request if its connection
+    /// breaks before the response. Only the JavaScript client is known to give each POST its own
+    /// stamp.
+    ///
     /// # Errors
     /// [`RequestError`].
-    pub async fn handle(mut self, body: Bytes) -> Result<(), RequestError> {
+    pub async fn handle(mut self, stamp: String, body: Bytes) -> Result<(), RequestError> {
         let polling = self.guard.polling;
+        if polling.session.client().is_javascript() && polling.link().repeats_post(stamp) {
+            self.refuse();
+            return Ok(());
+        }
         self.guard.armed = false;
         polling.session.account().complete(UploadPart::Message);
         if polling.session.is_closed() && !polling.session.is_draining() {
@@ -124,19 +132,6 @@ impl Upload<'_> {
         // An error means that the session closed meanwhile. The next GET reports that.
         handled.await.ok();
         Ok(())
-    }
-
-    /// Like [`Self::handle`], but ignores a repeated POST. A browser repeats a request if its
-    /// connection breaks before the response. Only the JavaScript client is known to give each POST
-    /// its own stamp.
-    #[doc(hidden)]
-    pub async fn handle_once(self, stamp: String, body: Bytes) -> Result<(), RequestError> {
-        let polling = self.guard.polling;
-        if polling.session.client().is_javascript() && polling.link().repeats_post(stamp) {
-            self.refuse();
-            return Ok(());
-        }
-        self.handle(body).await
     }
 
     /// Rejects the body without closing the session.

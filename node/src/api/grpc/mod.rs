@@ -7,9 +7,6 @@
 //! - `health`: reports the node's readiness.
 //! - `reflection`: describes the services to tools.
 //! - `open_calls`: bounds the calls of those two, which need no token.
-//!
-//! The generated server traits are public, so a new method in a released service would break the
-//! programs that implement it.
 
 mod follow;
 pub(crate) mod health;
@@ -30,7 +27,7 @@ use service::Service;
 use crate::api::http::StatusSource;
 use crate::api::operations::Operations;
 
-/// Returns the gRPC routes, for [`crate::api::http::Extra`].
+/// Returns the gRPC routes.
 pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
     let service = Arc::new(Service { operations, status });
     let namespaces = NamespacesServer::from_arc(Arc::clone(&service))

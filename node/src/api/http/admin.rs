@@ -170,15 +170,21 @@ async fn backup(
 /// The bytes of a backup file, streamed as they are read. A partial stream is not a valid backup.
 pub type BackupStream = BoxStream<'static, io::Result<Bytes>>;
 
-/// Runs the commands. [`AdminSource`](super::AdminSource) documents them, but its errors cannot
-/// report an unknown outcome.
+/// Runs the admin commands.
 #[async_trait]
 pub(crate) trait Commands: Send + Sync + 'static {
+    /// Starts draining: the node becomes unready, transfers leadership and closes sessions
+    /// gradually. Returns as soon as draining has started.
     async fn drain(&self) -> Result<(), HttpError>;
+    /// Transfers a group's leadership. Returns once the target node has been asked to lead.
     async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), HttpError>;
+    /// Adds a node to the cluster with the given ID or the next one, and returns the ID.
     async fn add_node(&self, id: Option<NodeId>, address: String) -> Result<NodeId, HttpError>;
+    /// Removes a node from the cluster.
     async fn remove_node(&self, id: NodeId, missing: MissingEvents) -> Result<(), HttpError>;
+    /// Builds a snapshot of one group, or of all groups for `None`.
     async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, HttpError>;
+    /// Starts a backup of the whole cluster.
     async fn backup(&self) -> Result<BackupStream, HttpError>;
 }
 

@@ -35,19 +35,6 @@ const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
 static SOCKETS: LogThrottle = LogThrottle::new();
 
-/// The access mode of the API port.
-#[derive(Debug, Clone, Default)]
-pub enum Access {
-    /// Any request for a loopback host and origin may do anything. Used in development.
-    Open,
-    /// A direct caller on loopback may read the status and send admin commands. Application
-    /// operations are rejected.
-    #[default]
-    Closed,
-    /// A caller needs one of these tokens, with the scope that the route requires.
-    Tokens(ApiTokens),
-}
-
 /// The authorization state that the API port's middleware shares.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiAuth {
@@ -57,12 +44,15 @@ pub(crate) struct ApiAuth {
     token_limits: Arc<TokenLimits>,
 }
 
-/// Like [`Access`], but the tokens can be reloaded.
+/// The access mode of the API port.
 #[derive(Debug, Clone)]
 enum AccessMode {
-    /// Open to these sites, or to all.
+    /// Any request for one of these sites, or for any site, may do anything. Used in development.
     Open(Option<Arc<Sites>>),
+    /// A direct caller on loopback may read the status and send admin commands. Application
+    /// operations are rejected.
     Closed,
+    /// A caller needs one of these tokens, with the scope that the route requires.
     Tokens(watch::Receiver<ApiTokens>),
 }
 
@@ -70,14 +60,9 @@ enum AccessMode {
 type Authenticated = Option<(Arc<Principal>, String)>;
 
 impl ApiAuth {
-    /// Uses a fixed access mode, whose tokens never change.
-    pub(crate) fn new(access: Access) -> Self {
-        let mode = match access {
-            Access::Open => AccessMode::Open(Some(Arc::default())),
-            Access::Closed => AccessMode::Closed,
-            Access::Tokens(tokens) => AccessMode::Tokens(watch::channel(tokens).1),
-        };
-        Self::of(mode, ApiOpen::ALL)
+    /// Allows only the status and admin commands, and only to direct callers on loopback.
+    pub(crate) fn closed() -> Self {
+        Self::of(AccessMode::Closed, ApiOpen::ALL)
     }
 
     /// Allows everything to the callers that name one of `sites`.

@@ -118,28 +118,6 @@ impl ApiListener {
     }
 }
 
-/// Programs written against the first release pass the listener to `axum::serve`.
-#[doc(hidden)]
-impl axum::serve::Listener for ApiListener {
-    type Io = Permitted;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Permitted, SocketAddr) {
-        assert!(
-            self.tls.is_none(),
-            "axum::serve cannot serve a listener with TLS; use roomcast::api::serve"
-        );
-        let (mut permitted, remote) = Self::accept(self).await;
-        // axum keeps a spare connection alive, and would never release this permit.
-        permitted.spare = None;
-        (permitted, remote)
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.inner.local_addr()
-    }
-}
-
 /// Marks the requests of a spare connection.
 #[derive(Debug, Clone)]
 pub(super) struct SpareRequest {

@@ -10,9 +10,7 @@
 //! - `forward`: forwards `?node=` requests to another node.
 //! - `node`: the handle to the running node.
 //! - `status`: the metrics and status routes.
-//! - `status_hosts`: adds host names to the status.
 //! - `admin`: the admin commands and backups.
-//! - `admin_source`: the released trait for admin commands.
 //! - `backups`: records the last good backup.
 //! - `settings`: previews and confirms changes of the cluster settings.
 //! - `diagnostics`: the routes for the console and `roomcast explain`.
@@ -26,7 +24,6 @@
 //! preflight request.
 
 mod admin;
-mod admin_source;
 mod admission;
 mod auth;
 pub(crate) mod backups;
@@ -34,7 +31,7 @@ mod console;
 pub(crate) mod diagnostics;
 mod error;
 mod forward;
-pub mod json;
+pub(crate) mod json;
 mod listener;
 mod node;
 mod parameters;
@@ -44,29 +41,21 @@ mod scopes;
 mod serve;
 pub(crate) mod settings;
 mod status;
-mod status_hosts;
 mod token_limits;
 
 pub(crate) use admin::BACKUP_PATH;
-pub use admin::{BackupStream, SnapshotReport};
-pub use admin_source::AdminSource;
-pub use auth::Access;
+pub(crate) use admin::SnapshotReport;
 pub(crate) use auth::ApiAuth;
-pub use error::AdminError;
 pub(crate) use forward::ForwardedRequests;
-pub use listener::{ApiListener, CONNECTIONS_MAX};
+pub(crate) use listener::{ApiListener, CONNECTIONS_MAX};
 pub(crate) use node::NodeHandle;
-pub use roomcast_platform::tls::Trust;
-pub use routes::{Extra, router};
 pub(crate) use routes::{Services, standard_grpc};
 pub(crate) use scopes::scope_of;
-pub use serve::serve;
-pub use status::{
-    GatewayReport, GroupReport, NamespaceReport, NodeReport, PeerReport, StatusSource,
+pub(crate) use serve::serve;
+pub use status::NodeReport;
+pub(crate) use status::{
+    GatewayReport, GroupReport, NamespaceReport, StatusOptions, StatusSource, status_json,
 };
-pub(crate) use status::{StatusOptions, status_json};
-
-pub use crate::api::messages::BackendReport;
 
 #[cfg(test)]
 mod tests;

@@ -11,8 +11,7 @@ use axum::{Router, middleware};
 use roomcast_platform::metrics::{self, Metrics};
 
 use super::admin::{self, Commands};
-use super::admin_source::AdminSource;
-use super::auth::{self, Access, ApiAuth};
+use super::auth::{self, ApiAuth};
 use super::console;
 use super::error::{HttpError, unknown_path, unsupported_method};
 use super::forward::{self, Forwarding};
@@ -30,37 +29,6 @@ const OTHER: &str = "other";
 /// The time limit for a response. Snapshots of large groups take longest.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Additional routes for [`router`]. The routers must not have fallbacks of their own.
-#[derive(Debug, Default)]
-pub struct Extra {
-    /// The access mode for all routes, including these.
-    pub access: Access,
-    /// HTTP routes. They get the same response time limit as the built-in routes.
-    pub http: Router,
-    /// gRPC routes. They have no time limit, so a stream lasts until either side ends it.
-    pub grpc: Router,
-}
-
-/// Returns the API port's router, for `serve`.
-pub fn router(
-    status: Arc<dyn StatusSource>,
-    admin: Arc<dyn AdminSource>,
-    metrics: Metrics,
-    extra: Extra,
-) -> Router {
-    let Extra { access, http, grpc } = extra;
-    let services = Services {
-        status,
-        admin: Arc::new(admin),
-        diagnostics: Arc::new(Diagnostics::new(0, metrics.clone())),
-        metrics,
-        nodes: None,
-        http,
-        grpc,
-    };
-    services.with_auth(ApiAuth::new(access))
-}
-
 /// Everything that the API port serves.
 pub(crate) struct Services {
     pub(crate) status: Arc<dyn StatusSource>,
@@ -69,9 +37,10 @@ pub(crate) struct Services {
     pub(crate) diagnostics: Arc<Diagnostics>,
     /// Forwards `?node=` requests. `None` disables forwarding.
     pub(crate) nodes: Option<Arc<dyn Forwarding>>,
-    /// See [`Extra::http`].
+    /// Further HTTP routes, without a fallback. They get the same time limit as the built-in ones.
     pub(crate) http: Router,
-    /// See [`Extra::grpc`].
+    /// The gRPC routes, without a fallback. They have no time limit, so a stream lasts until either
+    /// side ends it.
     pub(crate) grpc: Router,
 }
 

@@ -204,9 +204,6 @@ async fn delegate<T: DeserializeOwned>(
                     AdminError::Failed(reason).into()
                 });
             }
-            Ok(response) if response.status == 404 => {
-                reasons.push(format!("node {node} runs an earlier version"));
-            }
             Ok(response) => {
                 let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
                 let message = body["error"]["message"].as_str().unwrap_or_default();

@@ -21,7 +21,6 @@ use super::error::HttpError;
 use super::json::OPENAPI;
 use super::node::NodeHandle;
 use super::parameters::{Parameters, RawQuery};
-use super::status_hosts::ReportWithHosts;
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::diagnostics::{Diagnostics, Problems};
@@ -59,8 +58,7 @@ async fn metrics(State(sources): State<Sources>) -> Response {
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Status"))]
 pub(super) struct StatusResponse {
     #[serde(flatten)]
-    #[cfg_attr(test, schemars(with = "NodeReport"))]
-    node: ReportWithHosts,
+    node: NodeReport,
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "NamespaceReport"))]
     namespace: Option<NamespaceReport>,
@@ -111,7 +109,7 @@ async fn status_response(
     options: StatusOptions,
     diagnostics: Option<&Diagnostics>,
 ) -> StatusResponse {
-    let node = match options.hash {
+    let mut node = match options.hash {
         true => status.hashed_report().await,
         false => status.report().await,
     };
@@ -125,8 +123,14 @@ async fn status_response(
         })
     });
     let hosts = diagnostics.map(Diagnostics::hosts).unwrap_or_default();
+    let members = node.nodes.iter_mut().map(|it| (it.id, &mut it.host));
+    let gateways = node.gateways.iter_mut().map(|it| (it.id, &mut it.host));
+    for (id, host) in members.chain(gateways) {
+        let known = hosts.iter().find(|it| it.node == id);
+        *host = known.map(|it| it.host.clone());
+    }
     StatusResponse {
-        node: ReportWithHosts::new(node, &hosts),
+        node,
         namespace,
         feature_level: diagnostics.and_then(|diagnostics| {
             let groups = diagnostics.cluster().ok()?.groups().iter();
@@ -143,9 +147,7 @@ pub trait StatusSource: Send + Sync + 'static {
     async fn report(&self) -> NodeReport;
 
     /// Returns the status with a new hash of each group's state. This takes as long as a snapshot.
-    async fn hashed_report(&self) -> NodeReport {
-        self.report().await
-    }
+    async fn hashed_report(&self) -> NodeReport;
 
     /// Returns the group of a namespace, or `None` before the cluster is bootstrapped.
     fn group_of(&self, namespace: &str) -> Option<GroupId>;
@@ -218,6 +220,7 @@ fn gateways(cluster: &Cluster) -> Vec<GatewayReport> {
         id: node.id,
         address: node.address,
         connected: connected as u64,
+        host: None,
     };
     gateways.map(gateway).collect()
 }
@@ -232,6 +235,7 @@ fn peer_report(contact: PeerContact) -> PeerReport {
         last_contact_ms: silent.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
         error: contact.failure,
         votes: true,
+        host: None,
     }
 }
 
@@ -274,18 +278,14 @@ pub struct NodeReport {
     /// Why the node is not ready.
     pub reason: Option<String>,
     /// The cluster's members, ordered by ID. Empty before the cluster is bootstrapped.
-    #[serde(default)]
     pub nodes: Vec<PeerReport>,
     /// The gateways (nodes that serve clients without a Raft log), ordered by ID.
-    #[serde(default)]
     pub gateways: Vec<GatewayReport>,
     /// The Raft groups, ordered by number.
     pub groups: Vec<GroupReport>,
     /// The backends that are connected to any node.
-    #[serde(default)]
     pub backends: Vec<BackendReport>,
     /// The cluster settings in effect. Empty before this node has joined.
-    #[serde(default)]
     #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::Setting>"))]
     pub settings: Vec<SettingInForce>,
 }
@@ -293,7 +293,6 @@ pub struct NodeReport {
 /// A cluster member, as seen by the reporting node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-#[cfg_attr(test, schemars(transform = super::status_hosts::describe_host))]
 pub struct PeerReport {
     /// The member's ID.
     pub id: NodeId,
@@ -307,14 +306,16 @@ pub struct PeerReport {
     /// Why the member does not respond.
     pub error: Option<String>,
     /// Whether the member is a voter. A learner stores and serves the same data, as a standby.
-    #[serde(default = "yes")]
     pub votes: bool,
+    /// The node's host name, if the responding node knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub host: Option<String>,
 }
 
 /// A gateway, as recorded in the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-#[cfg_attr(test, schemars(transform = super::status_hosts::describe_host))]
 pub struct GatewayReport {
     /// The gateway's ID.
     pub id: NodeId,
@@ -322,11 +323,10 @@ pub struct GatewayReport {
     pub address: String,
     /// The number of connected clients.
     pub connected: u64,
-}
-
-/// The default for `votes`. Releases that omit the field had only voters.
-fn yes() -> bool {
-    true
+    /// The node's host name, if the responding node knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub host: Option<String>,
 }
 
 /// One Raft group, as seen by this node.
@@ -351,7 +351,6 @@ pub struct GroupReport {
     /// first such request. It is equal on all nodes at the same index.
     pub hash: String,
     /// The applied index at which hash was computed.
-    #[serde(default)]
     pub hash_at: Option<u64>,
 }
 

@@ -333,7 +333,10 @@ async fn a_drain_handles_a_post_that_arrives_before_the_last_get() {
     session.request_reconnect().await;
     roomcast_testkit::wait::until("the session closes", || session.is_closed()).await;
     let polling = port.engine().polling(&session.sid()).unwrap();
-    let posted = polling.post().unwrap().handle("4late".into());
+    let posted = polling
+        .post()
+        .unwrap()
+        .handle(String::new(), "4late".into());
     let (posted, last) = tokio::join!(posted, get(&port, &sid));
     assert_eq!((posted, last), (Ok(()), answer(200, "4last")));
     assert_eq!(port.engine().counters().values().messages_in, 1);

@@ -74,8 +74,6 @@ pub(crate) struct Rule {
     pub condition: Condition,
     /// The nodes on which the condition must hold.
     pub scope: RuleScope,
-    /// The metric to use for nodes of earlier versions, which lack `metric`.
-    pub earlier_metric: Option<&'static str>,
     /// How many minutes the condition must hold before Prometheus fires the alert.
     pub minutes: u32,
     /// What is wrong. `{label}` is replaced by the label's value, and in `roomcast status` "this
@@ -102,7 +100,6 @@ const fn rule(name: &'static str, metric: &'static str, condition: Condition) ->
         label: None,
         condition,
         scope: RuleScope::Node,
-        earlier_metric: None,
         minutes: 1,
         what: "",
         help: "",

@@ -376,7 +376,6 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         level: Level::Error,
         scope: RuleScope::EveryNode,
-        earlier_metric: Some("roomcast_ready"),
         what: "no node accepts new clients",
         help: "start the nodes or gateways that serve clients; if they are running, `roomcast \
              status` shows why they are not ready or reject handshakes",

@@ -47,7 +47,7 @@ use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use super::authorizer::Authorizer;
 use super::reply::{Refusal, reply};
-use super::request::{parse_offset, query_options, room_name};
+use super::request::{self, parse_offset, room_name};
 use crate::socketio::{Ack, Event, Io, OperationError, Socket};
 use crate::spelling;
 
@@ -269,7 +269,7 @@ impl Subscriptions {
 
 fn read(event: &Event) -> Result<(String, Options), Refusal> {
     let room = room_name(event)?;
-    let options: Options = query_options(event)?;
+    let options: Options = request::options(event)?;
     let given = [options.after.is_some(), options.page.is_some(), options.end];
     if given.iter().filter(|given| **given).count() > 1 {
         return Err(Refusal::invalid(

@@ -61,7 +61,10 @@ async fn a_replay_obeys_permissions_and_exclusions() {
             json!({ "token": token("") }),
             "invalid",
         ),
-        (json!("live"), json!("any text of a released client"), "ok"),
+        (json!("live"), json!("any text"), "invalid"),
+        (json!("live"), json!([]), "invalid"),
+        (json!("live"), json!(""), "ok"),
+        (json!("live"), json!(null), "ok"),
         (json!(["open:a", "open:b"]), json!({ "after": after }), "ok"),
         (
             json!("dm"),

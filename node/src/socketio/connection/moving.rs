@@ -3,7 +3,6 @@
 //! The old node freezes the sockets and serializes their state. The new node resumes each socket
 //! from the offset that the old node reported. The client notices nothing.
 
-use std::iter::repeat;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,6 @@ use super::slot::Slot;
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
 use crate::socketio::connect::late::Opened;
-use crate::socketio::connect::payload::ConnectPayload;
 use crate::socketio::connect::{ConnectParams, Connecting};
 use crate::socketio::handler::ServedBy;
 use crate::socketio::socket::Socket;
@@ -172,12 +170,6 @@ impl Connecting {
     async fn arrive(self, mut socket: MovedSocket, report: oneshot::Sender<bool>) {
         let token = socket.token.take().zip(self.authenticator.clone());
         let token = token.and_then(|(token, authenticator)| token_from_wire(token, authenticator));
-        // Version 0.1.0 ignores the request for metadata. The policy's next check adds the senders.
-        if socket.meta.is_none()
-            && ConnectPayload::read(Some(socket.auth.clone()), &self.handshake).meta
-        {
-            socket.meta = Some(SenderRooms::default());
-        }
         let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), token);
         if !socket.backend.is_empty() {
             connection.extensions.insert(ServedBy {
@@ -232,13 +224,8 @@ impl Connecting {
             has_policy: moved.has_policy,
             ..ConnectParams::default()
         };
-        let ids = moved.asked_ids.into_iter().map(Some).chain(repeat(None));
-        let pending_acks = moved.asked.into_iter().zip(ids);
-        let pending_acks = pending_acks.map(|(request, id)| PendingAck {
-            // A node of the previous version used the request number as the acknowledgement ID.
-            id: id.unwrap_or(request),
-            request,
-        });
+        let pending_acks = moved.asked.into_iter().zip(moved.asked_ids);
+        let pending_acks = pending_acks.map(|(request, id)| PendingAck { id, request });
         let opening = Opening::Moved {
             pending_acks: pending_acks.collect(),
             channel: moved.channel.map(|channel| (moved.backend.into(), channel)),

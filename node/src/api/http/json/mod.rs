@@ -88,7 +88,7 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     ]
 }
 
-/// Returns the routes of the application operations, for [`super::Extra`].
+/// Returns the routes of the application operations.
 pub fn router(operations: Shared) -> Router {
     all(routes())
         .layer(DefaultBodyLimit::max(limits::API_REQUEST_BYTES_MAX))

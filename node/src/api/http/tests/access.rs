@@ -11,35 +11,32 @@ use http_body_util::BodyExt;
 use serde_json::Value;
 use tower::ServiceExt;
 
-use super::Fake;
+use super::scopes::served;
+use super::{Fake, open};
 use crate::api::grpc;
-use crate::api::http::{Access, Extra, json, router};
+use crate::api::http::{ApiAuth, json};
 use crate::api::operations::Operations;
-use crate::config::ApiTokens;
+use crate::config::{ApiOpen, ApiTokens};
 
 const TOKEN: &str = "a-token-of-this-test-1";
 
-fn tokens() -> Access {
+fn tokens() -> ApiAuth {
     let mut file = tempfile::NamedTempFile::new().unwrap();
     std::io::Write::write_all(&mut file, format!("test all {TOKEN}\n").as_bytes()).unwrap();
-    Access::Tokens(ApiTokens::read(file.path().to_str().unwrap()).unwrap())
+    let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
+    ApiAuth::watching(tokio::sync::watch::channel(tokens).1, ApiOpen::ALL)
 }
 
-async fn ask(access: &Access, request: Request<Body>) -> Response {
+async fn ask(access: &ApiAuth, request: Request<Body>) -> Response {
     let fake = Arc::new(Fake::default());
     let operations = Arc::new(Operations::default());
-    let extra = Extra {
-        access: access.clone(),
-        http: json::router(Arc::clone(&operations)),
-        grpc: grpc::router(operations, Arc::clone(&fake) as _),
-    };
-    let metrics = roomcast_platform::metrics::install().unwrap();
-    let router = router(Arc::clone(&fake) as _, fake as _, metrics, extra);
+    let grpc = grpc::router(Arc::clone(&operations), fake);
+    let router = served(json::router(operations), grpc).with_auth(access.clone());
     router.oneshot(request).await.unwrap()
 }
 
 /// Sends an HTTP request with the method that the path expects.
-async fn status_of(access: &Access, path: &str, authorization: Option<&str>) -> u16 {
+async fn status_of(access: &ApiAuth, path: &str, authorization: Option<&str>) -> u16 {
     let post = !["/metrics", "/v1/status", "/v1/openapi.json", "/v1/rooms"].contains(&path);
     let mut request = Request::builder().uri(path);
     if post {
@@ -73,10 +70,14 @@ async fn protected_routes_require_a_valid_token() {
     let right = format!("bearer {TOKEN}");
     let wrong = format!("Bearer {TOKEN}x");
     let basic = format!("Basic {TOKEN}");
-    let cases: [(Access, Option<&str>, [u16; 6]); 7] = [
-        (Access::Open, None, [200, 200, 200, 200, 503, 503]),
-        (Access::Closed, None, [200, 403, 200, 403, 403, 403]),
-        (Access::Closed, Some(&right), [200, 403, 200, 403, 403, 403]),
+    let cases: [(ApiAuth, Option<&str>, [u16; 6]); 7] = [
+        (open(), None, [200, 200, 200, 200, 503, 503]),
+        (ApiAuth::closed(), None, [200, 403, 200, 403, 403, 403]),
+        (
+            ApiAuth::closed(),
+            Some(&right),
+            [200, 403, 200, 403, 403, 403],
+        ),
         (tokens(), None, [200, 401, 200, 401, 401, 401]),
         (tokens(), Some(&wrong), [200, 401, 200, 401, 401, 401]),
         (tokens(), Some(&basic), [200, 401, 200, 401, 401, 401]),
@@ -101,13 +102,13 @@ async fn protected_routes_require_a_valid_token() {
 #[tokio::test]
 async fn without_tokens_only_loopback_may_read_the_status_or_send_commands() {
     let cases = [
-        (Access::Closed, Some("127.0.0.1:9"), false),
-        (Access::Closed, Some("[::1]:9"), false),
-        (Access::Closed, Some("[::ffff:127.0.0.1]:9"), false),
-        (Access::Closed, Some("192.0.2.1:9"), true),
-        (Access::Closed, Some("[::ffff:192.0.2.1]:9"), true),
-        (Access::Closed, None, true),
-        (Access::Open, Some("192.0.2.1:9"), false),
+        (ApiAuth::closed(), Some("127.0.0.1:9"), false),
+        (ApiAuth::closed(), Some("[::1]:9"), false),
+        (ApiAuth::closed(), Some("[::ffff:127.0.0.1]:9"), false),
+        (ApiAuth::closed(), Some("192.0.2.1:9"), true),
+        (ApiAuth::closed(), Some("[::ffff:192.0.2.1]:9"), true),
+        (ApiAuth::closed(), None, true),
+        (open(), Some("192.0.2.1:9"), false),
         (tokens(), Some("192.0.2.1:9"), false),
     ];
     for (access, peer, is_rejected) in cases {
@@ -155,7 +156,7 @@ async fn without_tokens_loopback_may_suspend_a_customer_but_read_no_events() {
                 .uri(path)
                 .header(header::CONTENT_TYPE, "application/json")
                 .extension(ConnectInfo(SocketAddr::from((peer, 9))));
-            let answer = ask(&Access::Closed, request.body(Body::from("{}")).unwrap()).await;
+            let answer = ask(&ApiAuth::closed(), request.body(Body::from("{}")).unwrap()).await;
             let is_rejected = answer.status() == StatusCode::FORBIDDEN;
             assert_eq!(is_rejected, !is_allowed, "{path} from {peer:?}");
         }
@@ -172,10 +173,10 @@ async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
         ("x-forwarded-for", "192.0.2.1", 200, 403),
     ] {
         for (access, path, expected) in [
-            (Access::Open, "/v1/status", in_development),
-            (Access::Closed, "/v1/status", in_production),
-            (Access::Open, "/metrics", 200),
-            (Access::Closed, "/metrics", 200),
+            (open(), "/v1/status", in_development),
+            (ApiAuth::closed(), "/v1/status", in_production),
+            (open(), "/metrics", 200),
+            (ApiAuth::closed(), "/metrics", 200),
         ] {
             let peer = ConnectInfo(SocketAddr::from(([127, 0, 0, 1], 9)));
             let request = Request::get(path).header(name, value).extension(peer);
@@ -184,7 +185,7 @@ async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
         }
     }
     let history = Request::get("/v1/history?room=a").header("host", "a.example");
-    let answer = ask(&Access::Open, history.body(Body::empty()).unwrap()).await;
+    let answer = ask(&open(), history.body(Body::empty()).unwrap()).await;
     assert_eq!(answer.status(), StatusCode::FORBIDDEN);
 }
 
@@ -192,7 +193,7 @@ async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
 #[tokio::test]
 async fn a_node_that_waits_for_its_cluster_asks_stream_consumers_to_retry() {
     let request = || Request::get("/v1/follow?namespace=/chat").body(Body::empty());
-    let answer = ask(&Access::Open, request().unwrap()).await;
+    let answer = ask(&open(), request().unwrap()).await;
     assert_eq!(answer.status(), StatusCode::OK);
     assert_eq!(answer.headers()[header::CONTENT_TYPE], "text/event-stream");
     assert_eq!(answer.headers()["x-accel-buffering"], "no");
@@ -209,8 +210,8 @@ async fn a_node_that_waits_for_its_cluster_asks_stream_consumers_to_retry() {
 async fn grpc_has_the_same_access_control_as_http() {
     let right = format!("Bearer {TOKEN}");
     for (access, authorization, code, word) in [
-        (Access::Open, None, "14", "unavailable"),
-        (Access::Closed, Some(&*right), "7", "forbidden"),
+        (open(), None, "14", "unavailable"),
+        (ApiAuth::closed(), Some(&*right), "7", "forbidden"),
         (tokens(), None, "16", "unauthenticated"),
         (tokens(), Some("Bearer x"), "16", "unauthenticated"),
         (tokens(), Some(&*right), "14", "unavailable"),
@@ -238,14 +239,14 @@ async fn a_cross_origin_form_cannot_call_grpc_methods() {
     let request =
         Request::post("/roomcast.v1.Api/Rooms").header(header::CONTENT_TYPE, "text/plain");
     let empty: &[u8] = &[0, 0, 0, 0, 0];
-    let answer = ask(&Access::Open, request.body(Body::from(empty)).unwrap()).await;
+    let answer = ask(&open(), request.body(Body::from(empty)).unwrap()).await;
     assert_eq!(answer.status(), StatusCode::UNSUPPORTED_MEDIA_TYPE);
 }
 
 #[tokio::test]
 async fn a_forbidden_response_names_the_setting_that_grants_access() {
     let request = Request::post("/v1/publish").header(header::CONTENT_TYPE, "application/json");
-    let answer = ask(&Access::Closed, request.body(Body::from("{}")).unwrap()).await;
+    let answer = ask(&ApiAuth::closed(), request.body(Body::from("{}")).unwrap()).await;
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     let said: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(said["error"]["code"], "forbidden");

@@ -8,14 +8,12 @@ use http::{Method, Request, StatusCode};
 use serde_json::Value;
 use tower::ServiceExt;
 
-use super::Fake;
-use crate::api::http::diagnostics;
+use super::open;
+use super::scopes::served;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::scopes::rule;
-use crate::api::http::{Access, Extra, router};
 use crate::api::http::{admin, settings, status};
 use crate::api::operations::Operations;
-use crate::diagnostics::Diagnostics;
 
 const METHODS: [Method; 5] = [
     Method::GET,
@@ -26,15 +24,8 @@ const METHODS: [Method; 5] = [
 ];
 
 fn port() -> axum::Router {
-    let fake = Arc::new(Fake::default());
-    let metrics = roomcast_platform::metrics::install().unwrap();
-    let diagnostics = diagnostics::router(Arc::new(Diagnostics::new(0, metrics.clone())));
-    let extra = Extra {
-        access: Access::Open,
-        http: json::router(Arc::new(Operations::default())).merge(diagnostics),
-        grpc: axum::Router::new(),
-    };
-    router(Arc::clone(&fake) as _, fake as _, metrics, extra)
+    let http = json::router(Arc::new(Operations::default()));
+    served(http, axum::Router::new()).with_auth(open())
 }
 
 /// Returns each route's path with every method that it supports.

@@ -15,13 +15,18 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use roomcast_cluster::SettingInForce;
 use roomcast_platform::request::{self, ApiRequest};
+use roomcast_raft::MissingEvents;
 use roomcast_types::ids::{GroupId, NodeId};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
+use super::admin::Commands;
+use super::error::{AdminError, HttpError};
+use super::status::PeerReport;
 use super::*;
+use crate::api::messages::BackendReport;
 
 #[derive(Default)]
 struct Fake {
@@ -57,11 +62,13 @@ impl StatusSource for Fake {
                 last_contact_ms: Some(1200),
                 error: Some("refused".to_owned()),
                 votes: true,
+                host: None,
             }],
             gateways: vec![GatewayReport {
                 id: 9,
                 address: "g:1".to_owned(),
                 connected: 4,
+                host: None,
             }],
             groups: vec![group(0, Some(2)), group(1, None)],
             backends: vec![BackendReport {
@@ -95,35 +102,48 @@ impl StatusSource for Fake {
 }
 
 #[async_trait]
-impl AdminSource for Fake {
-    async fn drain(&self) -> Result<(), AdminError> {
+impl Commands for Fake {
+    async fn drain(&self) -> Result<(), HttpError> {
         self.commands.lock().push("drain".to_owned());
         Ok(())
     }
 
-    async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), AdminError> {
+    async fn transfer_leader(&self, group: GroupId, to: NodeId) -> Result<(), HttpError> {
         self.commands
             .lock()
             .push(format!("transfer {group} to {to}"));
-        match group {
-            0 => Ok(()),
-            1 => Err(AdminError::Unavailable("node 2 leads".to_owned())),
-            2 => Err(AdminError::Failed("disk".to_owned())),
-            _ => Err(AdminError::Invalid("no such group".to_owned())),
-        }
+        Err(HttpError::from(match group {
+            0 => return Ok(()),
+            1 => AdminError::Unavailable("node 2 leads".to_owned()),
+            2 => AdminError::Failed("disk".to_owned()),
+            _ => AdminError::Invalid("no such group".to_owned()),
+        }))
     }
 
-    async fn backup(&self) -> Result<admin::BackupStream, AdminError> {
+    async fn add_node(&self, _: Option<NodeId>, _: String) -> Result<NodeId, HttpError> {
+        Err(AdminError::Unavailable("this server cannot add nodes".into()).into())
+    }
+
+    async fn remove_node(&self, _: NodeId, _: MissingEvents) -> Result<(), HttpError> {
+        Err(AdminError::Unavailable("this server cannot remove nodes".into()).into())
+    }
+
+    async fn backup(&self) -> Result<admin::BackupStream, HttpError> {
         Ok(Box::pin(futures_util::stream::iter([Ok("backup".into())])))
     }
 
-    async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, AdminError> {
+    async fn snapshot(&self, group: Option<GroupId>) -> Result<Vec<SnapshotReport>, HttpError> {
         self.commands.lock().push(format!("snapshot {group:?}"));
         Ok(vec![SnapshotReport {
             group: 0,
             index: 12,
         }])
     }
+}
+
+/// The access mode of a node in development.
+fn open() -> ApiAuth {
+    ApiAuth::for_development(Some(Default::default()))
 }
 
 struct Fixture {
@@ -134,19 +154,14 @@ struct Fixture {
 
 async fn port(connections_max: usize) -> Fixture {
     let fake = Arc::new(Fake::default());
-    let metrics = roomcast_platform::metrics::install().unwrap();
     let here = |text: &'static str| axum::routing::post(move || async move { text });
-    let extra = Extra {
-        access: Access::Open,
-        http: axum::Router::new().route("/v1/more", here("more")),
-        grpc: axum::Router::new().route("/package.Service/{*call}", here("called")),
+    let http = axum::Router::new().route("/v1/more", here("more"));
+    let grpc = axum::Router::new().route("/package.Service/{*call}", here("called"));
+    let services = Services {
+        admin: Arc::clone(&fake) as _,
+        ..scopes::served(http, grpc)
     };
-    let router = router(
-        Arc::clone(&fake) as _,
-        Arc::clone(&fake) as _,
-        metrics,
-        extra,
-    );
+    let router = services.with_auth(open());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let stop = CancellationToken::new();

@@ -59,7 +59,7 @@ pub(super) fn served(http: Router, grpc: Router) -> Services {
     let diagnostics = Arc::new(Diagnostics::new(0, metrics.clone()));
     Services {
         status: Arc::clone(&fake) as _,
-        admin: Arc::new(fake as Arc<dyn crate::api::AdminSource>),
+        admin: fake,
         metrics,
         http: http.merge(diagnostics::router(Arc::clone(&diagnostics))),
         diagnostics,

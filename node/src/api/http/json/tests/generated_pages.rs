@@ -1,7 +1,7 @@
 //! Generates the schemas of the JSON bodies in `openapi.json`, and adds the parameters that all
 //! routes have. The rest of that file is hand-written.
 //!
-//! Users generate clients from the document. The transforms therefore keep the released form of
+//! Users generate clients from the document. The transforms therefore keep the established form of
 //! each schema, even where the form that schemars chooses accepts the same values.
 
 use std::collections::BTreeMap;
