@@ -39,7 +39,7 @@ pub(crate) mod testing;
 mod tests;
 
 pub use arguments::{Answer, Answers, ArgumentError, Binary};
-pub(crate) use connect::admission::TokenPolicy;
+pub(crate) use connect::checks::TokenPolicy;
 pub(crate) use connection::client::INVALID_NAMESPACE;
 #[doc(hidden)]
 pub use connection::client::{Clients, Door};

@@ -1,82 +1,159 @@
-//! The checks that a connect, a resume, a token renewal and a policy change share.
+//! Decides whether a client may connect: checks its token, asks the handler, and checks that a
+//! session can be set up as the handler has decided.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::time::Duration;
 
-use bytes::Bytes;
-use roomcast_proto::socketio::libraries;
-use roomcast_state::Settings;
+use roomcast_state::Session;
 use roomcast_types::limits;
-use serde_json::json;
+use serde_json::Value;
 
-use crate::auth::jwt::Claims;
-use crate::socketio::handler::{Decision, Rejection};
-use crate::socketio::socket::Socket;
+use super::Connecting;
+use super::failure::ConnectFailure;
+use super::lookup::SessionLookup;
+use super::payload::ConnectPayload;
+use super::recovery::RecoveryMode;
+use crate::auth::SessionToken;
+use crate::socketio::handler::callbacks::ConnectAttempt;
+use crate::socketio::handler::catch_panic::catch_panic;
+use crate::socketio::handler::{Admission, ConnectRequest, Decision, Rejection, Unadmitted};
 
-/// Decides about a client from its claims alone, so it can be asked again at any time. A socket
-/// that is subject to one has it in its extensions.
-pub(crate) trait TokenPolicy: Send + Sync {
-    /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
-    /// namespace.
-    fn decide(
+/// A client that may connect.
+pub(super) struct AdmittedClient {
+    /// The client's verified token. `None` for a guest, or if the node checks no tokens.
+    pub(super) token: Option<SessionToken>,
+    pub(super) decision: Decision,
+    pub(super) recovery: RecoveryMode,
+}
+
+impl Connecting {
+    pub(super) async fn admit(
         &self,
-        namespace: &str,
-        claims: Option<&Claims>,
-    ) -> Result<Option<Decision>, Rejection>;
-}
-
-impl Decision {
-    /// Checks that a session can be set up as decided.
-    pub(crate) fn check(&self, settings: &Settings, is_subscriber: bool) -> Result<(), Rejection> {
-        if is_subscriber && self.denies_subscriber {
-            let message = "the policy does not allow this client to be a durable subscriber";
-            return Err(Rejection::new(message).with_data(json!({ "code": "forbidden" })));
-        }
-        let is_too_long = |room: &String| room.len() > settings.room_name_bytes_max as usize;
-        let rooms: BTreeSet<_> = self.rooms.iter().collect();
-        if rooms.len() > settings.rooms_per_socket_max as usize
-            || self.rooms.iter().any(is_too_long)
-        {
-            return Err(too_many_rooms(settings.rooms_per_socket_max));
-        }
-        Ok(())
-    }
-}
-
-impl Socket {
-    /// Checks that the socket's policy would admit it now, with these claims.
-    pub(crate) fn check_admission(&self, claims: Option<&Claims>) -> Result<(), Rejection> {
-        let Some(policy) = self.extensions().get::<Arc<dyn TokenPolicy>>() else {
-            return Ok(());
+        payload: &ConnectPayload,
+        lookup: &SessionLookup,
+    ) -> Result<AdmittedClient, ConnectFailure> {
+        let not_admitted = |unadmitted| match unadmitted {
+            Unadmitted::Rejected(rejection) => ConnectFailure::Rejected {
+                rejection,
+                identity: self.unverified_subject(&payload.auth),
+            },
+            Unadmitted::Later => ConnectFailure::Undecided,
         };
-        let decision = policy.decide(self.namespace(), claims)?.unwrap_or_default();
-        self.group.with_state(|state| {
-            let session = state.own_session(&self.local.id);
-            decision.check(
-                state.settings(),
-                session.is_some_and(|of| of.subscriber().is_some()),
-            )
-        })
+        let token = self.authenticate(&payload.auth).await;
+        let token = token.map_err(not_admitted)?;
+        let decision = self.ask_handler(payload, lookup, token.as_ref()).await;
+        let decision = decision.map_err(not_admitted)?;
+        match self.check(payload, lookup, token.is_some(), &decision) {
+            Ok(recovery) => Ok(AdmittedClient {
+                token,
+                decision,
+                recovery,
+            }),
+            Err(rejection) => Err(ConnectFailure::Rejected {
+                rejection,
+                identity: decision.admission.identity,
+            }),
+        }
+    }
+
+    /// Verifies the client's token, if tokens are configured.
+    async fn authenticate(&self, auth: &Value) -> Result<Option<SessionToken>, Unadmitted> {
+        let Some(authenticator) = &self.authenticator else {
+            return Ok(None);
+        };
+        let token = authenticator.authenticate(
+            &self.namespace,
+            auth,
+            &self.handshake,
+            self.session.is_in_namespace(),
+        );
+        let token = Box::pin(token).await?;
+        Ok(token.map(|token| SessionToken::new(authenticator.clone(), token, Duration::ZERO)))
+    }
+
+    /// Calls the handler. A panic in it makes the client retry.
+    async fn ask_handler(
+        &self,
+        payload: &ConnectPayload,
+        lookup: &SessionLookup,
+        token: Option<&SessionToken>,
+    ) -> Result<Decision, Unadmitted> {
+        // The handler may build the tree of this copy.
+        let claims = token.map(|token| Box::new(token.claims().compact()));
+        let claims = claims.as_deref();
+        // A session that can be resumed has its rooms, and must not reserve new ones.
+        let named_rooms = (payload.named_rooms.as_ref()).filter(|_| lookup.previous.is_none());
+        let attempt = ConnectAttempt {
+            request: ConnectRequest {
+                namespace: &self.namespace,
+                auth: &payload.auth,
+                handshake: &self.handshake,
+            },
+            claims,
+            socket: lookup.expected_id(),
+            session: &self.session,
+            named_rooms: named_rooms.map(|field| (field, &**self.group())),
+        };
+        let _share = self.admission_permit(claims).await?;
+        let decided = catch_panic("admit", self.handler.admit(&attempt)).await;
+        let decided = decided.unwrap_or(Err(Unadmitted::Later));
+        let decided = decided.and_then(|mut decision| {
+            let identity = &mut decision.admission.identity;
+            let subject = claims.and_then(|claims| claims.subject());
+            *identity = identity.take().or(subject.map(str::to_owned));
+            check_size(&decision.admission).map(|()| decision)
+        });
+        if matches!(decided, Err(Unadmitted::Later)) {
+            self.report_undecided(claims);
+        }
+        decided
+    }
+
+    /// Checks that the client can have what it asks for, and what the handler has decided. Returns
+    /// how it will recover.
+    fn check(
+        &self,
+        payload: &ConnectPayload,
+        lookup: &SessionLookup,
+        has_token: bool,
+        decision: &Decision,
+    ) -> Result<RecoveryMode, Rejection> {
+        let identity = decision.admission.identity.as_deref();
+        let recovery = self.choose_recovery(payload, decision.admission.recovery)?;
+        let is_own_subscriber =
+            |of: &Session| of.subscriber().is_some() && of.identity.as_deref() == identity;
+        let is_subscriber = match &payload.subscriber {
+            Some(subscriber) => {
+                self.check_subscriber(identity, has_token)?;
+                !subscriber.end
+            }
+            // A durable subscriber can resume by its `pid` alone.
+            None => lookup.previous.as_deref().is_some_and(is_own_subscriber),
+        };
+        self.group()
+            .with_settings(|settings| decision.check(settings, is_subscriber))?;
+        Ok(recovery)
+    }
+
+    /// Returns the unverified `sub` of a rejected client's token.
+    fn unverified_subject(&self, auth: &Value) -> Option<String> {
+        self.authenticator
+            .as_ref()?
+            .unverified_subject(auth, &self.handshake)
     }
 }
 
-/// Returns the `data` claim for member lists, as JSON or empty. A claim that is oversized, or
-/// that a library could not receive, is omitted rather than rejected, because the provider set it.
-pub(crate) fn data_claim(claims: &Claims) -> Bytes {
-    let data = claims.find("data").map(|data| data.to_string());
-    data.filter(|data| data.len() <= limits::MEMBER_DATA_BYTES_MAX)
-        .filter(|data| libraries::check_member_data(data.as_bytes()).is_ok())
-        .unwrap_or_default()
-        .into()
-}
-
-/// The policy or the provider's claims must change.
-pub(crate) fn too_many_rooms(limit: u32) -> Rejection {
-    Rejection {
-        message: format!(
-            "this token joins more rooms than a socket may be in, or a room whose name is too \
-             long: rooms_per_socket_max is {limit}"
-        ),
-        data: Some(json!({ "code": "token_invalid", "rooms_per_socket_max": limit })),
+/// Checks the size of the identity and the data, which are replicated with the session.
+fn check_size(admission: &Admission) -> Result<(), Unadmitted> {
+    let identity = admission.identity.as_ref().map_or(0, String::len);
+    let data = admission.data.as_ref();
+    let data = data.map_or(0, |data| data.to_string().len());
+    if identity > limits::IDENTITY_BYTES_MAX || data > limits::MEMBER_DATA_BYTES_MAX {
+        tracing::error!(
+            identity,
+            data,
+            "the handler admitted a client with an identity or data above the size limit"
+        );
+        return Err(Unadmitted::Later);
     }
+    Ok(())
 }

@@ -6,12 +6,34 @@ use roomcast_platform::metrics;
 use roomcast_state::Fence;
 
 use super::Connecting;
-use super::admission::too_many_rooms;
+use super::checks::too_many_rooms;
 use super::errors::{fenced, full, overloaded, token_revoked, too_many_sessions};
 use crate::socketio::handler::Rejection;
 use crate::socketio::refusal::MEMORY_FULL_MESSAGE;
 
+/// Why a connect has ended without a socket, in the order of the stages.
+#[derive(Debug)]
+pub(super) enum ConnectFailure {
+    /// The namespace is moving to or from another cell.
+    Moving(Fence),
+    /// The client's previous session could not be looked up.
+    Unavailable,
+    /// The client may not connect. The `identity` is unverified if its token is the reason.
+    Rejected {
+        rejection: Rejection,
+        identity: Option<String>,
+    },
+    /// The token's provider or the handler cannot decide now.
+    Undecided,
+    /// The client was admitted, and the outcome has been reported.
+    NotAttached {
+        error: AttachError,
+        identity: Option<String>,
+    },
+}
+
 /// Why an admitted client did not get a socket.
+#[derive(Debug)]
 pub(super) enum AttachError {
     /// A temporary failure. The transport is closed.
     Failed(OperationError),
@@ -42,8 +64,34 @@ impl From<OperationError> for AttachError {
 }
 
 impl Connecting {
-    /// Rejects the client or closes its transport, depending on the error.
-    pub(super) fn fail(&self, error: &AttachError, identity: Option<String>) {
+    /// Rejects the client, or closes its transport so that it retries.
+    pub(super) fn fail(&self, failure: ConnectFailure) {
+        match failure {
+            ConnectFailure::Moving(fence) => {
+                metrics::connects(fence.code()).increment(1);
+                self.fail_attach(&AttachError::Fenced(fence), None);
+            }
+            ConnectFailure::Unavailable => {
+                metrics::connects("unavailable").increment(1);
+                self.session.close(CloseReason::NoQuorum);
+            }
+            ConnectFailure::Rejected {
+                rejection,
+                identity,
+            } => {
+                metrics::connects("rejected").increment(1);
+                self.reject(&rejection, identity);
+            }
+            ConnectFailure::Undecided => {
+                metrics::connects("undecided").increment(1);
+                self.slot.fail();
+                self.session.close(CloseReason::Overloaded);
+            }
+            ConnectFailure::NotAttached { error, identity } => self.fail_attach(&error, identity),
+        }
+    }
+
+    fn fail_attach(&self, error: &AttachError, identity: Option<String>) {
         match *error {
             AttachError::NamespacesFull(limit) => {
                 self.reject(
@@ -83,24 +131,12 @@ impl Connecting {
     }
 
     /// Closes the connection, so that the client retries. Only `explain` shows the reason.
-    pub(super) fn close_overloaded(&self, why: &str, identity: Option<String>) {
+    fn close_overloaded(&self, why: &str, identity: Option<String>) {
         overloaded(why).note(&self.namespace, identity);
         self.session.close(CloseReason::Overloaded);
     }
 
-    /// Closes the connection, so that the client retries when the handler can decide.
-    pub(super) fn close_undecided(&self) {
-        metrics::connects("undecided").increment(1);
-        self.slot.fail();
-        self.session.close(CloseReason::Overloaded);
-    }
-
-    pub(super) fn reject_unadmitted(&self, rejection: &Rejection, identity: Option<String>) {
-        metrics::connects("rejected").increment(1);
-        self.reject(rejection, identity);
-    }
-
-    pub(super) fn reject(&self, rejection: &Rejection, identity: Option<String>) {
+    fn reject(&self, rejection: &Rejection, identity: Option<String>) {
         rejection.note(&self.namespace, identity);
         let messages = rejection.messages(self.cluster.parser(), &self.namespace);
         self.slot.fail();

@@ -11,15 +11,15 @@
 //!
 //! A connection can outlive a rollback of the log, so an entry is noted with its epoch.
 
-use std::sync::Arc;
-
 use roomcast_cluster::{Cluster, Group};
+use roomcast_platform::edge::is_planted;
 use roomcast_platform::{metrics, probe};
-use roomcast_state::Session;
 use roomcast_types::ids::SocketId;
 
-use super::payload::PreviousSession;
-use super::{AttachError, AttachedSocket, ConnectParams, Connecting};
+use super::failure::AttachError;
+use super::lookup::SessionLookup;
+use super::plan::SessionPlan;
+use super::{AttachedSocket, Connecting};
 
 /// How often one CONNECT is submitted. Only clients that compete for one session need a third try.
 const SUBMISSIONS_MAX: usize = 3;
@@ -49,6 +49,15 @@ impl SeenEntry {
     }
 }
 
+/// What this node has seen while the client still used the connection. Apply rejects the attempt if
+/// its session has changed hands since.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct SeenState {
+    pub(super) entry: Option<SeenEntry>,
+    /// The session of the client's `pid`, with its generation.
+    pub(super) session: Option<(SocketId, u64)>,
+}
+
 /// The last entry of each group that the node had applied when it opened a connection.
 #[derive(Debug, Default)]
 pub(crate) struct Opened(Box<[SeenEntry]>);
@@ -67,33 +76,35 @@ impl Opened {
 }
 
 impl Connecting {
-    /// Like [`Self::enter`], but repeats a late attempt if its client is still there.
-    pub(super) async fn enter_unless_abandoned(
+    /// Like [`Self::attach`], but repeats a late attempt if its client is still there.
+    pub(super) async fn attach_unless_abandoned(
         &self,
-        params: &mut ConnectParams,
-        previous: Option<PreviousSession>,
-        seen: Option<Arc<Session>>,
-        new_id: SocketId,
-    ) -> (Result<AttachedSocket, AttachError>, Vec<Arc<str>>) {
-        if let Err(error) = self.note_void_grants(params, seen.as_deref()).await {
-            return (Err(error.into()), Vec::new());
-        }
+        plan: &mut SessionPlan,
+        lookup: &SessionLookup,
+    ) -> Result<AttachedSocket, AttachError> {
+        let previous = lookup.previous.as_deref();
+        self.note_void_grants(plan, previous).await?;
+        let mut seen = SeenState {
+            entry: Some(self.opened_at).filter(|_| !is_planted("late-attempt-accepted")),
+            session: previous.map(|of| (of.id, of.generation)),
+        };
         let mut submissions = 0;
         loop {
-            let entered = self.enter(params, previous, seen.clone(), new_id).await;
+            let attached = self.attach(plan, seen).await;
             submissions += 1;
-            let is_late = matches!(entered.0, Err(AttachError::Late));
-            if !is_late || submissions == SUBMISSIONS_MAX {
-                return entered;
+            if !matches!(attached, Err(AttachError::Late)) || submissions == SUBMISSIONS_MAX {
+                return attached;
             }
-            let entry = SeenEntry::now(self.group());
+            seen = SeenState {
+                entry: Some(SeenEntry::now(self.group())),
+                session: None,
+            };
             if !Box::pin(self.session.round_trip()).await {
                 probe!("abandoned attempt dropped");
                 metrics::late_attempts().increment(1);
-                return entered;
+                return attached;
             }
             probe!("attempt repeated after a round trip");
-            (params.seen_entry, params.seen_session) = (Some(entry), None);
         }
     }
 }

@@ -62,8 +62,8 @@ impl Connecting {
 /// Returns the metric label for the outcome of an admitted connect.
 pub(super) fn label(attached: &Result<AttachedSocket, AttachError>) -> &'static str {
     match attached {
-        Ok((_, _, true)) => "recovered",
-        Ok((_, _, false)) => "new",
+        Ok(attached) if attached.recovered => "recovered",
+        Ok(_) => "new",
         Err(AttachError::NamespacesFull(_)) => "namespaces_full",
         Err(AttachError::SubscribersFull(_)) => "subscribers_full",
         Err(AttachError::TooManySessions(_)) => "too_many_sessions",

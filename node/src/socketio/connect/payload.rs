@@ -12,6 +12,8 @@ use roomcast_types::limits;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
+use super::errors::invalid_subscriber;
+use super::failure::ConnectFailure;
 use crate::socketio::handler::Recovery;
 use crate::socketio::rooms::join_replay::to_command;
 use crate::spelling::{self, Name};
@@ -23,47 +25,47 @@ const RECEIVED: &str = "received";
 
 /// The parsed payload of a CONNECT packet.
 #[derive(Debug, PartialEq)]
-pub(crate) struct ConnectPayload {
+pub(super) struct ConnectPayload {
     /// The part that is passed to the application.
-    pub(crate) auth: Value,
+    pub(super) auth: Value,
     /// The session that the client wants to resume, if any.
-    pub(crate) previous: Option<PreviousSession>,
+    pub(super) previous: Option<PreviousSession>,
     /// The value of `roomcast:join`.
-    pub(crate) named_rooms: Option<Value>,
+    pub(super) named_rooms: Option<Value>,
     /// Whether the client wants recovery.
-    pub(crate) preference: RecoveryPreference,
-    /// The durable subscriber that the client connects as, or an error message for the client.
-    pub(crate) subscriber: Result<Option<Subscriber>, String>,
+    pub(super) preference: RecoveryPreference,
+    /// The durable subscriber that the client connects as.
+    pub(super) subscriber: Option<Subscriber>,
     /// Whether only the `ack` event advances the cursor.
-    pub(crate) manual: bool,
+    pub(super) manual: bool,
     /// Whether the client asks for event metadata.
-    pub(crate) meta: bool,
+    pub(super) meta: bool,
     /// Whether the client's previous connection had offsets, if its `pid` shows that.
-    pub(crate) had_offsets: Option<bool>,
+    pub(super) had_offsets: Option<bool>,
 }
 
 /// A durable subscriber, as named by its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Subscriber {
+pub(super) struct Subscriber {
     /// The name, which is unique per namespace and identity.
-    pub(crate) name: String,
+    pub(super) name: String,
     /// Whether the client asks to end the subscriber.
-    pub(crate) end: bool,
+    pub(super) end: bool,
 }
 
 /// A client's reference to a previous session.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct PreviousSession {
+pub(super) struct PreviousSession {
     /// `None` if the client sent no valid `pid`.
-    pub(crate) pid: Option<Pid>,
-    pub(crate) offset: Option<resume::Offset>,
+    pub(super) pid: Option<Pid>,
+    pub(super) offset: Option<resume::Offset>,
     /// The event within the replay of the join at `offset`.
-    pub(crate) replayed: Option<command::Position>,
+    pub(super) replayed: Option<command::Position>,
 }
 
 /// A client's recovery preference, from `auth.recovery` or the handshake's query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RecoveryPreference {
+pub(super) enum RecoveryPreference {
     /// `recovery: true` or `recovery=1`.
     Asked,
     /// `recovery: false` or `recovery=0`. This overrides a request in the other place.
@@ -86,7 +88,7 @@ impl RecoveryPreference {
 
     /// Whether the client gets a `pid` and offsets. `uses_offsets` says whether its library
     /// supports them, judging by the handshake.
-    pub(crate) fn is_granted(self, recovery: Recovery, uses_offsets: bool) -> bool {
+    pub(super) fn is_granted(self, recovery: Recovery, uses_offsets: bool) -> bool {
         match recovery {
             Recovery::Offered => self == Self::Asked || self == Self::Unsaid && uses_offsets,
             Recovery::Always => self != Self::Declined,
@@ -98,7 +100,7 @@ impl RecoveryPreference {
 
 impl ConnectPayload {
     /// Parses the client's `auth`, and removes `pid`, `offset` and `roomcast:join` from it.
-    pub(crate) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Self {
+    pub(super) fn read(auth: Option<Bytes>, handshake: &Handshake) -> Result<Self, ConnectFailure> {
         let mut auth = match auth.map(|auth| tree::read(&auth)) {
             Some(Ok(Value::Object(auth))) => auth,
             _ => Map::new(),
@@ -109,9 +111,12 @@ impl ConnectPayload {
         let plain = text.strip_prefix(PLAIN_PID_PREFIX);
         let pid = Pid::parse(plain.unwrap_or(text));
         let had_offsets = plain.map(|_| false).or(pid.map(|_| true));
-        let subscriber = read_subscriber(&auth);
-        let is_subscriber = matches!(&subscriber, Ok(Some(subscriber)) if !subscriber.end);
-        let ends = matches!(&subscriber, Ok(Some(subscriber)) if subscriber.end);
+        let subscriber = read_subscriber(&auth).map_err(|message| ConnectFailure::Rejected {
+            rejection: invalid_subscriber(message),
+            identity: None,
+        })?;
+        let ends = subscriber.as_ref().is_some_and(|it| it.end);
+        let is_subscriber = subscriber.is_some() && !ends;
         let names_session = !presented.is_null() && !text.starts_with(MARKER_PID_PREFIX);
         // A durable subscriber can resume by name alone.
         let previous = (is_subscriber || names_session && !ends).then_some(PreviousSession {
@@ -121,10 +126,10 @@ impl ConnectPayload {
         });
         let manual = auth.get("ack").is_some_and(|ack| ack == MANUAL);
         let preference = match RecoveryPreference::read(&auth, handshake) {
-            RecoveryPreference::Unsaid if is_subscriber || ends => RecoveryPreference::Asked,
+            RecoveryPreference::Unsaid if subscriber.is_some() => RecoveryPreference::Asked,
             preference => preference,
         };
-        Self {
+        Ok(Self {
             meta: read_switch("meta", &auth, handshake).contains(&Some(true)),
             named_rooms: Some(optional(auth.remove("roomcast:join"))).filter(|it| !it.is_null()),
             auth: Value::Object(auth),
@@ -133,7 +138,7 @@ impl ConnectPayload {
             subscriber,
             manual,
             had_offsets,
-        }
+        })
     }
 }
 
@@ -200,7 +205,7 @@ mod tests {
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
         let remote = ([127, 0, 0, 1], 1).into();
         let handshake = Handshake::new(query.collect(), &http::HeaderMap::new(), remote);
-        ConnectPayload::read(Some(Bytes::copy_from_slice(auth.as_bytes())), &handshake)
+        ConnectPayload::read(Some(Bytes::copy_from_slice(auth.as_bytes())), &handshake).unwrap()
     }
 
     fn previous(auth: &str) -> Option<PreviousSession> {
@@ -218,8 +223,9 @@ mod tests {
             (r#""ack":"""#, false),
             (r#""ack":"pong""#, false),
         ] {
-            let payload = read(&format!(r#"{{"subscriber":"s",{fields}}}"#), &[]);
-            assert_eq!(payload.subscriber.is_ok(), is_valid, "{fields}");
+            let auth = format!(r#"{{"subscriber":"s",{fields}}}"#);
+            let payload = ConnectPayload::read(Some(auth.into()), &handshake());
+            assert_eq!(payload.is_ok(), is_valid, "{fields}");
         }
     }
 
@@ -277,7 +283,10 @@ mod tests {
     fn middlewares_see_the_auth_without_the_bearer_secret() {
         let payload = read(r#"{"pid":"p","offset":"o","token":"t","n":[1]}"#, &[]);
         assert_eq!(payload.auth, json!({ "token": "t", "n": [1] }));
-        assert_eq!(ConnectPayload::read(None, &handshake()).auth, json!({}));
+        assert_eq!(
+            ConnectPayload::read(None, &handshake()).unwrap().auth,
+            json!({})
+        );
         let cut = read(r#"{"pid":"p","name":"Ada \ud83c","n":1e999}"#, &[]);
         assert_eq!(cut.auth, json!({ "name": "Ada \u{fffd}", "n": null }));
         assert!(cut.previous.is_some());

@@ -1,18 +1,25 @@
 //! Tests how a connect handles the state machine's results for a client's token and rights.
 
 use async_trait::async_trait;
-use roomcast_cluster::socket_ref;
+use roomcast_cluster::{LocalSocket, socket_ref};
 use roomcast_engine::CloseReason;
-use roomcast_proto::command::{Allowed, Join, Token};
+use roomcast_proto::command::{Allowed, Join, Token, op::Kind};
+use serde_json::Value;
 
+use super::failure::AttachError;
+use super::late::SeenState;
+use super::payload::PreviousSession;
+use super::plan::{
+    MemberData, NamedRoomsPlan, NewSessionPlan, ResumePlan, SessionPlan, SessionTerms,
+};
+use super::recovery::RecoveryMode;
 use super::*;
 use crate::socketio::connection::slot::Slots;
-use crate::socketio::handler::{Event, Handler, Known};
-use crate::socketio::operation::Operation;
-use crate::socketio::socket::ack::Ack;
-use crate::socketio::testing::session;
-use crate::socketio::testing::{Node, handshake};
-use crate::socketio::{Io, Namespaces, Revocation};
+use crate::socketio::testing::{Node, handshake, session};
+use crate::socketio::{
+    Ack, ConnectRequest, Decision, Event, Handler, Io, Known, Namespaces, Operation, Recovery,
+    Revocation, Socket, Unadmitted,
+};
 
 struct Quiet;
 
@@ -33,43 +40,30 @@ impl Handler for Quiet {
     async fn on_disconnect(&self, _: &Socket, _: &str) {}
 }
 
+/// An admitted client with the identity Ann.
+#[derive(Default)]
+struct Ann {
+    token: Token,
+    allowed: Option<Allowed>,
+    seen: SeenState,
+}
+
 /// Returns the client Ann, with a token that was issued at `issued_s`.
-fn ann(issued_s: u64, id: &str) -> ConnectParams {
-    let id = id.to_owned();
-    ConnectParams {
-        names_rooms: false,
-        named_rooms: None,
-        data_from_token: false,
-        meta: None,
-        channel: None,
-        has_policy: false,
-        seen_entry: None,
-        seen_session: None,
-        identity: Some("ann".to_owned()),
-        data: Bytes::new(),
-        recoverable: true,
-        subscriber: None,
-        manual: false,
-        rooms: Vec::new(),
-        allowed: None,
-        token: Some(Token {
-            issued_s,
-            id,
-            ..Token::default()
-        }),
-        has_connect_handler: false,
-        has_marker: false,
-        resumable: true,
+fn ann(issued_s: u64, id: &str) -> Ann {
+    let token = Token {
+        issued_s,
+        id: id.to_owned(),
+        ..Token::default()
+    };
+    Ann {
+        token,
+        ..Ann::default()
     }
 }
 
-async fn connect(
-    node: &Node,
-    params: &ConnectParams,
-    previous: Option<&LocalSocket>,
-) -> Result<AttachedSocket, AttachError> {
+fn connecting(node: &Node) -> Connecting {
     let handler = crate::socketio::callbacks(Arc::new(Quiet));
-    let connecting = Connecting {
+    Connecting {
         cluster: Arc::clone(&node.cluster),
         session: session(100),
         handshake: Arc::new(handshake()),
@@ -86,15 +80,79 @@ async fn connect(
         handler,
         connect_queue: Arc::default(),
         opened_at: SeenEntry::default(),
+    }
+}
+
+async fn connect(
+    node: &Node,
+    ann: &Ann,
+    previous: Option<&LocalSocket>,
+) -> Result<AttachedSocket, AttachError> {
+    let plan = SessionPlan {
+        terms: SessionTerms {
+            identity: Some("ann".to_owned()),
+            token: Some(ann.token.clone()),
+            data: MemberData::Chosen(Bytes::new()),
+            recovery: RecoveryMode::Offsets,
+            manual: false,
+            meta: None,
+            has_policy: false,
+            named_rooms: NamedRoomsPlan::Absent,
+            channel: None,
+        },
+        resume: previous.map(|socket| ResumePlan {
+            previous: PreviousSession {
+                pid: Some(socket.pid),
+                offset: None,
+                replayed: None,
+            },
+            allowed: ann.allowed.clone(),
+        }),
+        new_session: NewSessionPlan {
+            id: node.cluster.entropy().socket_id(),
+            rooms: Vec::new(),
+            awaits_setup: false,
+        },
     };
-    let previous = previous.map(|socket| PreviousSession {
-        pid: Some(socket.pid),
-        offset: None,
-        replayed: None,
-    });
-    let deadline = Instant::now() + limits::OPERATION_DEADLINE;
-    let new_id = node.cluster.entropy().socket_id();
-    connecting.attach(params, previous, new_id, deadline).await
+    connecting(node).attach(&plan, ann.seen).await
+}
+
+#[tokio::test]
+async fn the_recovery_mode_follows_the_setting_the_library_and_the_request() {
+    use RecoveryMode::{EndsSubscriber, Metadata, Off, Offsets, Subscriber};
+
+    let node = Node::start(Namespaces::closed()).await;
+    let mut connecting = connecting(&node);
+    connecting
+        .session
+        .set_client(roomcast_engine::ClientKind::Other);
+    let (asks, meta) = (r#"{"recovery":true}"#, r#"{"meta":true}"#);
+    let durable = r#"{"subscriber":"s","ack":"manual"}"#;
+    let ends = r#"{"subscriber":"s","end":true}"#;
+    for (agent, has_marker) in [("Dart/3", false), ("Mozilla/5.0", true)] {
+        let mut handshake = handshake();
+        let agent = http::HeaderValue::from_static(agent);
+        handshake.headers.insert("user-agent", agent);
+        connecting.handshake = Arc::new(handshake);
+        for (setting, auth, expected) in [
+            (Recovery::Offered, "{}", Some(Off { has_marker })),
+            (Recovery::Offered, meta, Some(Metadata { has_marker })),
+            (Recovery::Offered, asks, Some(Offsets)),
+            (Recovery::Always, "{}", Some(Offsets)),
+            (Recovery::OptIn, meta, Some(Off { has_marker: false })),
+            (Recovery::OptIn, durable, Some(Subscriber("s".into()))),
+            (Recovery::OptIn, ends, Some(EndsSubscriber("s".into()))),
+            (Recovery::Off, asks, Some(Off { has_marker: false })),
+            (Recovery::Off, durable, None),
+            (Recovery::Off, ends, None),
+        ] {
+            let payload = ConnectPayload::read(Some(auth.into()), &connecting.handshake);
+            let mode = connecting.choose_recovery(&payload.unwrap(), setting);
+            assert_eq!(mode.ok(), expected, "{setting:?} {auth}");
+        }
+    }
+    drop(connecting);
+    node.end().await;
 }
 
 #[tokio::test]
@@ -102,10 +160,10 @@ async fn a_revoked_token_is_rejected_and_a_newer_one_is_not() {
     let node = Node::start(Namespaces::closed()).await;
     let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let (old, other) = (ann(1_000, "old"), ann(1_000, "other"));
-    let Ok((socket, ..)) = connect(&node, &old, None).await else {
+    let Ok(AttachedSocket { local: socket, .. }) = connect(&node, &old, None).await else {
         panic!("nothing was revoked");
     };
-    let Ok((stays, ..)) = connect(&node, &other, None).await else {
+    let Ok(AttachedSocket { local: stays, .. }) = connect(&node, &other, None).await else {
         panic!("nothing was revoked");
     };
     io.revoke(Revocation::of_token("old")).await.unwrap();
@@ -134,7 +192,7 @@ async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
     let node = Node::start_with_groups(Namespaces::closed(), 2).await;
     let io = Io::new(Arc::clone(&node.cluster), "/".into());
     let fast = ann(1 << 40, "");
-    let Ok((socket, ..)) = connect(&node, &fast, None).await else {
+    let Ok(AttachedSocket { local: socket, .. }) = connect(&node, &fast, None).await else {
         panic!("nothing was revoked");
     };
     io.revoke(Revocation::of_identity("ann")).await.unwrap();
@@ -159,7 +217,12 @@ async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
 #[tokio::test]
 async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
     let node = Node::start(Namespaces::closed()).await;
-    let Ok((socket, group, _)) = connect(&node, &ann(1, ""), None).await else {
+    let Ok(AttachedSocket {
+        local: socket,
+        group,
+        ..
+    }) = connect(&node, &ann(1, ""), None).await
+    else {
         panic!("no connect");
     };
     for (rooms, by_server) in [(["kept", "lost"], false), (["ours", "ours"], true)] {
@@ -173,7 +236,7 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
         let joined = Operation::new(Arc::clone(&group), None, Kind::Join(join));
         joined.await.unwrap();
     }
-    let less = ConnectParams {
+    let less = Ann {
         allowed: Some(Allowed {
             rooms: Vec::new(),
             prefixes: vec!["k".to_owned()],
@@ -198,10 +261,15 @@ async fn a_resume_leaves_the_rooms_that_its_client_has_lost() {
 #[tokio::test]
 async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
     let node = Node::start(Namespaces::closed()).await;
-    let Ok((first, ..)) = connect(&node, &ann(1, ""), None).await else {
+    let Ok(AttachedSocket { local: first, .. }) = connect(&node, &ann(1, ""), None).await else {
         panic!("no connect");
     };
-    let Ok((newer, group, true)) = connect(&node, &ann(2, ""), Some(&first)).await else {
+    let Ok(AttachedSocket {
+        local: newer,
+        group,
+        recovered: true,
+    }) = connect(&node, &ann(2, ""), Some(&first)).await
+    else {
         panic!("no resume");
     };
     let join = Join {
@@ -220,10 +288,12 @@ async fn a_delayed_resume_does_not_remove_the_rooms_of_a_newer_connection() {
             .unwrap()
             .is_in("granted")
     };
-    let without_rooms = |seen_entry, seen_session| ConnectParams {
-        seen_entry: Some(seen_entry),
+    let without_rooms = |entry, session| Ann {
+        seen: SeenState {
+            entry: Some(entry),
+            session,
+        },
         allowed: Some(Allowed::default()),
-        seen_session,
         ..ann(1, "")
     };
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use prost::Message as _;
-use roomcast_cluster::{Attached, Disconnection, Frozen, Opening, PendingAck};
+use roomcast_cluster::{Attach, Attached, Disconnection, Frozen, Opening, PendingAck};
 use roomcast_engine::moving::{Adopted, Departed, Left};
 use roomcast_engine::{ClientKind, CloseReason, Handshake, SessionHandle};
 use roomcast_platform::edge;
@@ -32,7 +32,7 @@ use super::slot::Slot;
 use crate::auth::jwt::{Claims, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
 use crate::socketio::connect::late::Opened;
-use crate::socketio::connect::{ConnectParams, Connecting};
+use crate::socketio::connect::{AttachedSocket, Connecting};
 use crate::socketio::handler::ServedBy;
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::extensions::ConnectionState;
@@ -182,7 +182,11 @@ impl Connecting {
         }
         let (attached, group) = self.resume_moved(socket).await;
         let attached = match attached {
-            Attached::Socket { socket, recovered } => Some((socket, group, recovered)),
+            Attached::Socket { socket, recovered } => Some(AttachedSocket {
+                local: socket,
+                group,
+                recovered,
+            }),
             other => {
                 tracing::debug!(?other, "cannot resume a socket that moved to this node");
                 None
@@ -216,21 +220,25 @@ impl Connecting {
             generation: moved.generation,
             ..Resume::default()
         };
-        let params = ConnectParams {
-            identity: moved.identity,
-            recoverable: moved.recoverable,
-            resumable: moved.recoverable || moved.resumable,
-            meta: moved.meta,
-            has_policy: moved.has_policy,
-            ..ConnectParams::default()
-        };
         let pending_acks = moved.asked.into_iter().zip(moved.asked_ids);
         let pending_acks = pending_acks.map(|(request, id)| PendingAck { id, request });
         let opening = Opening::Moved {
             pending_acks: pending_acks.collect(),
             channel: moved.channel.map(|channel| (moved.backend.into(), channel)),
         };
-        let attach = |reply| self.attach_request(&params, pid, None, opening.clone(), reply);
+        let attach = |reply| Attach {
+            session: self.session.clone(),
+            namespace: Arc::clone(&self.namespace),
+            identity: moved.identity.as_deref().map(Arc::from),
+            recoverable: moved.recoverable,
+            resumable: moved.resumable,
+            meta: moved.meta.clone(),
+            has_policy: moved.has_policy,
+            pid,
+            id: None,
+            opening: opening.clone(),
+            reply,
+        };
         let deadline = Instant::now() + limits::OPERATION_DEADLINE;
         self.submit_until(deadline, &Kind::Resume(resume), None, attach)
             .await

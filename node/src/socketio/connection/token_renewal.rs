@@ -22,7 +22,7 @@ use crate::auth::jwt::PREMATURE;
 use crate::auth::policy::{EXCLUDED, Permissions};
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, session_key};
-use crate::socketio::connect::admission::data_claim;
+use crate::socketio::connect::checks::data_claim;
 use crate::socketio::handler::Event;
 use crate::socketio::handler::callbacks::SharedCallbacks;
 use crate::socketio::operation::OperationError;
