@@ -5,9 +5,7 @@ use roomcast_types::ids::NodeId;
 use serde_json::json;
 
 use crate::pubsub::Pubsub;
-use crate::socketio::{
-    Ack, ConnectRequest, Decision, Event, Handler, Known, NamedRooms, Socket, Unadmitted,
-};
+use crate::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Socket, Unadmitted};
 
 /// The built-in handler plus the event `whereami`. That event tells a client which node it is
 /// connected to, so that the user can kill that node.
@@ -29,10 +27,6 @@ impl Handler for Demo {
         known: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
         self.pubsub.decide_with(request, known).await
-    }
-
-    fn grant_named_rooms(&self, rooms: &mut NamedRooms<'_>) {
-        self.pubsub.grant_named_rooms(rooms);
     }
 
     async fn on_renewed(&self, socket: &Socket) {

@@ -14,8 +14,8 @@ use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
 use crate::socketio::{
-    Ack, AckTiming, Completed, Event, GrantedRooms, Joined, NamedRooms, Operation, Socket,
-    replay_request,
+    Ack, AckTiming, Completed, Event, GrantedRooms, Joined, NamedRooms, Operation, RoomGranter,
+    Socket, replay_request,
 };
 use crate::spelling;
 
@@ -98,9 +98,9 @@ pub(crate) fn retries_by_reconnect(socket: &Socket, event: &Event, refusal: &Ref
     retries
 }
 
-impl Pubsub {
+impl RoomGranter for Pubsub {
     /// Returns the rooms that a plain `join` would get without waiting.
-    pub(super) fn join_at_connect(&self, rooms: &mut NamedRooms<'_>) -> Option<GrantedRooms> {
+    fn grant(&self, mut rooms: NamedRooms<'_>) -> Option<GrantedRooms> {
         let mut names = std::mem::take(&mut rooms.names);
         let authorizer = self.authorizer.as_ref();
         let grants = authorizer.and_then(|it| it.grants_at_connect(rooms.namespace, rooms.claims));
@@ -114,7 +114,9 @@ impl Pubsub {
             _pending: pending.map(Arc::new),
         })
     }
+}
 
+impl Pubsub {
     /// Authorizes a join, and then charges its rooms.
     async fn admit_join(
         &self,

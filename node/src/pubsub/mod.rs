@@ -57,8 +57,8 @@ use roomcast_types::limits;
 
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
-    Ack, Admission, ConnectRequest, Decision, Event, EventClass, Handler, Known, NamedRooms,
-    Rejection, Socket, TokenPolicy, Unadmitted,
+    Ack, Admission, ConnectRequest, Decision, Event, EventClass, Handler, Known, Rejection, Socket,
+    TokenPolicy, Unadmitted,
 };
 use crate::spelling;
 
@@ -176,12 +176,9 @@ impl Handler for Pubsub {
         };
         Ok(Decision {
             admission,
+            room_granter: Some(Arc::new(self.clone())),
             ..permitted.unwrap_or_else(Self::without_policy)
         })
-    }
-
-    fn grant_named_rooms(&self, rooms: &mut NamedRooms<'_>) {
-        rooms.granted = self.join_at_connect(rooms);
     }
 
     /// The rooms of a new session are part of its connect operation.

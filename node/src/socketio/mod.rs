@@ -48,11 +48,8 @@ pub(crate) use emit::broadcast::EventClass;
 pub use emit::broadcast::{Broadcast, Unlogged};
 pub use emit::target::{Audience, Rooms, Target};
 pub(crate) use handler::callbacks::{Callbacks, ConnectAttempt, SharedCallbacks, callbacks};
-#[doc(hidden)]
-pub use handler::compat::Opener;
-#[doc(hidden)]
-pub use handler::gate::Gate;
-pub(crate) use handler::named_rooms::{GrantedRooms, NamedRooms};
+pub(crate) use handler::gate::Gate;
+pub(crate) use handler::named_rooms::{GrantedRooms, NamedRooms, RoomGranter};
 pub use handler::namespaces::Namespaces;
 pub(crate) use handler::namespaces::Resolver;
 pub use handler::{

@@ -75,18 +75,18 @@ async fn named_rooms_use_only_the_half_of_the_room_limit_that_is_open_to_every_u
     node.end().await;
 }
 
-/// Lets the built-in handler admit clients, and permits no `join`.
-struct Wrapper(Pubsub);
+/// An application's handler, which permits no `join`.
+struct NoJoins;
 
 #[async_trait::async_trait]
-impl Handler for Wrapper {
+impl Handler for NoJoins {
     async fn decide_with(
         &self,
         request: &ConnectRequest<'_>,
-        known: Known<'_>,
+        _: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
         assert_eq!(request.auth, &json!({}));
-        self.0.decide_with(request, known).await
+        Ok(Decision::default())
     }
     async fn on_connect(&self, _: &Socket) {}
     async fn on_event(&self, _: &Socket, _: Event, _: Option<Ack>) {}
@@ -94,8 +94,8 @@ impl Handler for Wrapper {
 }
 
 #[tokio::test]
-async fn named_rooms_do_not_bypass_a_handler_that_wraps_the_built_in_one() {
-    let node = Node::start(Namespaces::closed().open("/", Wrapper(Pubsub::default()))).await;
+async fn named_rooms_do_not_bypass_the_handler_of_an_application() {
+    let node = Node::start(Namespaces::closed().open("/", NoJoins)).await;
     let (_, session) = connect(&node, json!("a"), json!({})).await;
     assert!(session["rooms"].is_null() && session["offset"].is_null());
     assert_eq!(

@@ -127,7 +127,7 @@ pub struct Door {
 impl Door {
     /// Makes the maximum message size follow the cluster's current maximum event size.
     #[must_use]
-    pub fn following_events(self) -> Self {
+    pub(crate) fn following_events(self) -> Self {
         Self {
             follows_events: true,
             ..self
@@ -136,7 +136,7 @@ impl Door {
 
     /// Creates an acceptor that passes each handshake to `gate`, if there is one.
     #[must_use]
-    pub fn behind(gate: Option<Gate>) -> Self {
+    pub(crate) fn behind(gate: Option<Gate>) -> Self {
         Self {
             gate,
             ..Self::default()

@@ -85,10 +85,11 @@ impl Callbacks for HandlerCallbacks {
         };
         Box::pin(async move {
             let mut decision = deciding.await?;
-            let mut rooms = NamedRooms::read(attempt, group, field, &decision.rooms);
-            rooms.fetch_count().await;
-            self.0.grant_named_rooms(&mut rooms);
-            decision.named_rooms = rooms.granted;
+            if let Some(granter) = decision.room_granter.take() {
+                let mut rooms = NamedRooms::read(attempt, group, field, &decision.rooms);
+                rooms.fetch_count().await;
+                decision.named_rooms = granter.grant(rooms);
+            }
             Ok(decision)
         })
     }
@@ -126,7 +127,8 @@ impl Callbacks for HandlerCallbacks {
         self.0.on_server_event(io, event)
     }
 
-    fn on_channel_ack<'a>(&'a self, socket: &'a Socket, id: u64, ack: Answer) -> BoxFuture<'a, ()> {
-        self.0.on_channel_ack(socket, id, ack)
+    /// Only a backend has channels.
+    fn on_channel_ack<'a>(&'a self, _: &'a Socket, _: u64, _: Answer) -> BoxFuture<'a, ()> {
+        Box::pin(std::future::ready(()))
     }
 }

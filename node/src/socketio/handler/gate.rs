@@ -17,7 +17,7 @@ type Allow = dyn Fn(Handshake) -> BoxFuture<'static, Result<HeaderMap, Forbidden
 
 /// A filter that accepts or rejects each Engine.IO handshake, before a connection exists.
 #[derive(Clone)]
-pub struct Gate(Arc<Allow>);
+pub(crate) struct Gate(Arc<Allow>);
 
 impl fmt::Debug for Gate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,7 +28,7 @@ impl fmt::Debug for Gate {
 impl Gate {
     /// Creates a filter from a function that returns extra response headers, or rejects the
     /// handshake.
-    pub fn new<F, R>(allow: F) -> Self
+    pub(crate) fn new<F, R>(allow: F) -> Self
     where
         F: Fn(Handshake) -> R + Send + Sync + 'static,
         R: Future<Output = Result<HeaderMap, Forbidden>> + Send + 'static,

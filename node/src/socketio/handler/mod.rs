@@ -1,7 +1,6 @@
 //! The [`Handler`] trait that serves a namespace, and the types that it receives and returns.
 //!
 //! - `callbacks`: the private trait through which the server calls every handler.
-//! - `compat`: the released admission methods.
 //! - `gate`: the application's filter for Engine.IO handshakes.
 //! - `named_rooms`: the rooms that a client names in its connect.
 //! - `namespaces`: maps namespace names to handlers.
@@ -9,7 +8,6 @@
 
 pub(super) mod callbacks;
 pub(super) mod catch_panic;
-pub(super) mod compat;
 pub(super) mod gate;
 pub(super) mod named_rooms;
 pub(super) mod namespaces;
@@ -25,7 +23,7 @@ use roomcast_types::ids::SocketId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use self::named_rooms::{GrantedRooms, NamedRooms};
+use self::named_rooms::{GrantedRooms, RoomGranter};
 use super::arguments::{self, ArgumentError};
 use super::io::Io;
 use super::namespace::Outcome;
@@ -52,8 +50,7 @@ pub trait Handler: Send + Sync + 'static {
     /// identity again. If the decision leaves them unset, the identity is the token's `sub` claim
     /// and the data is its `data` claim.
     ///
-    /// Return `Ok(Decision::default())` to admit every client. A handler that does not implement
-    /// this method rejects every client.
+    /// Return `Ok(Decision::default())` to admit every client.
     ///
     /// # Errors
     /// [`Unadmitted::Rejected`] sends a CONNECT_ERROR, after which a Socket.IO client does not
@@ -62,28 +59,7 @@ pub trait Handler: Send + Sync + 'static {
         &self,
         request: &ConnectRequest<'_>,
         known: Known<'_>,
-    ) -> Result<Decision, Unadmitted> {
-        let _: Known<'_> = known;
-        self.decide(request).await.map(Decision::from)
-    }
-
-    #[doc(hidden)]
-    async fn decide(&self, request: &ConnectRequest<'_>) -> Result<Admission, Unadmitted> {
-        compat::decide(self.admit(request)).await
-    }
-
-    #[doc(hidden)]
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        compat::admit(self, request).await
-    }
-
-    #[doc(hidden)]
-    async fn on_channel_ack(&self, _socket: &Socket, _id: u64, _ack: super::Answer) {}
-
-    /// Only the built-in handler grants rooms. This is not part of `decide_with`, because a handler
-    /// that wraps the built-in one may have its own checks of the event `join`.
-    #[doc(hidden)]
-    fn grant_named_rooms(&self, _rooms: &mut NamedRooms<'_>) {}
+    ) -> Result<Decision, Unadmitted>;
 
     /// Called after the client has sent a fresh token, so [`Socket::claims`] may have changed. The
     /// default does nothing.
@@ -96,8 +72,8 @@ pub trait Handler: Send + Sync + 'static {
     async fn on_connect(&self, socket: &Socket);
 
     /// Whether [`Self::on_connect`] may change the session. If so, a new session can be recovered
-    /// only after that call has returned, which costs one more operation in the log.
-    #[doc(hidden)]
+    /// only after that call has returned, which costs one more operation in the log. The
+    /// default is true.
     fn has_connect_handler(&self) -> bool {
         true
     }
@@ -178,6 +154,9 @@ pub struct Decision {
     /// The session leaves its other rooms as part of the recovery, and gets no further events from
     /// them. Rooms that the server joined it to are kept.
     pub may_stay: Option<RoomSet>,
+    /// Set by the built-in handler, which decides about the rooms that the client has named.
+    pub(crate) room_granter: Option<Arc<dyn RoomGranter>>,
+    /// Those of them that it has granted.
     pub(crate) named_rooms: Option<GrantedRooms>,
     /// The backend that made the decision.
     pub(crate) served_by: Option<ServedBy>,

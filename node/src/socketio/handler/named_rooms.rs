@@ -16,18 +16,21 @@ use super::callbacks::ConnectAttempt;
 use crate::auth::jwt::Claims;
 use crate::spelling::Name;
 
-/// The valid rooms that a connect names, for the handler to decide about.
-#[doc(hidden)]
+/// Decides which of the named rooms a new session starts in.
+pub(crate) trait RoomGranter: std::fmt::Debug + Send + Sync {
+    /// Returns `None` to leave all rooms to `join`.
+    fn grant(&self, rooms: NamedRooms<'_>) -> Option<GrantedRooms>;
+}
+
+/// The valid rooms that a connect names.
 #[derive(Debug)]
-pub struct NamedRooms<'a> {
+pub(crate) struct NamedRooms<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) claims: Option<&'a Claims>,
     group: &'a Group,
     /// The namespace's rooms according to a member, if this thin gateway does not know them.
     fetched_count: Option<usize>,
     pub(crate) names: Vec<String>,
-    /// Set by the handler, unless it leaves all rooms to `join`.
-    pub(crate) granted: Option<GrantedRooms>,
 }
 
 /// The named rooms that a new session starts in.
@@ -70,7 +73,6 @@ impl<'a> NamedRooms<'a> {
             group,
             fetched_count: None,
             names,
-            granted: None,
         }
     }
 

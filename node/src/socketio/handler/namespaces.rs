@@ -186,8 +186,7 @@ mod tests {
 
     use super::*;
     use crate::socketio::{
-        Ack, Admission, ConnectAttempt, ConnectRequest, Decision, Event, Known, Opener,
-        SharedHandler, Socket, Unadmitted,
+        Ack, Admission, ConnectAttempt, ConnectRequest, Decision, Event, Known, Socket, Unadmitted,
     };
 
     /// Admits every client with the handler's own name as the identity.
@@ -214,15 +213,19 @@ mod tests {
 
     struct OnlyRoomSevenAndEight;
 
-    impl Opener for OnlyRoomSevenAndEight {
-        fn open(&self, name: &str) -> Option<SharedHandler> {
-            let opened: SharedHandler = Arc::new(Named("opened"));
+    impl Resolver for OnlyRoomSevenAndEight {
+        fn resolve(&self, name: &str) -> Option<SharedCallbacks> {
+            let opened = callbacks(Arc::new(Named("opened")));
             ["/room-7", "/room-8"].contains(&name).then_some(opened)
         }
 
-        fn open_at_last(&self, name: &str) -> Option<SharedHandler> {
-            let opened: SharedHandler = Arc::new(Named("opened at last"));
+        fn last_resort(&self, name: &str) -> Option<SharedCallbacks> {
+            let opened = callbacks(Arc::new(Named("opened at last")));
             ["/room-x", "/other"].contains(&name).then_some(opened)
+        }
+
+        fn knows(&self, name: &str) -> bool {
+            self.last_resort(name).is_some()
         }
     }
 
@@ -273,12 +276,12 @@ mod tests {
             let expected = expected.or(Some("rest"));
             assert_eq!(served(&open, name).await.as_deref(), expected, "{name}");
         }
-        let both = open.open_from(Arc::new(OnlyRoomSevenAndEight));
+        let both = open.with_resolver(OnlyRoomSevenAndEight);
         for (name, expected) in [("/room-7", "seven"), ("/room-8", "opened"), ("/x", "rest")] {
             let served = served(&both, name).await;
             assert_eq!(served.as_deref(), Some(expected), "{name}");
         }
-        let at_last = closed.open_from(Arc::new(OnlyRoomSevenAndEight));
+        let at_last = closed.with_resolver(OnlyRoomSevenAndEight);
         for (name, expected) in [("/room-x", "room"), ("/other", "opened at last")] {
             let served = served(&at_last, name).await;
             assert_eq!(served.as_deref(), Some(expected), "{name}");
