@@ -19,7 +19,8 @@ use roomcast::internal::{
     ClientPort, ClientPortParts, Clients, Cors, Door, HttpSettings, Readiness, listener,
 };
 use roomcast::socketio::{
-    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Recovery, Rejection, Socket,
+    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Recovery, Socket,
+    Unadmitted,
 };
 use roomcast_cluster::{Cluster, Startup};
 use roomcast_engine::wire::WireOptions;
@@ -153,13 +154,17 @@ struct Suite;
 
 #[async_trait]
 impl Handler for Suite {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
-        Ok(Admission {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
+        Ok(Decision::from(Admission {
             // The suite expects its auth payload back, so store it as the socket's identity.
             identity: Some(request.auth.to_string()),
             recovery: Recovery::Off,
             ..Admission::default()
-        })
+        }))
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -6,7 +6,7 @@ pub use crate::cli::{main, run_offline};
 /// For the protocol suites, which assemble a node from its parts.
 pub use crate::{
     client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness, listener},
-    socketio::{Clients, Door},
+    socketio::connection::client::{Clients, Door},
 };
 
 /// For the simulation, which reads each node's status.

@@ -35,13 +35,11 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::disallowed_methods))]
 
-#[doc(hidden)]
-pub mod api;
+mod api;
 #[doc(hidden)]
 pub mod app;
 mod auth;
-#[doc(hidden)]
-pub mod backend;
+mod backend;
 mod backup;
 #[doc(hidden)]
 pub mod cli;

@@ -26,7 +26,7 @@ use super::session::SessionHandle;
 use super::session_task::SessionTask;
 use super::sid::Sid;
 use super::websocket::{WebSocketSink, WebSocketSource};
-use super::wire::{Framing, Negotiated, PayloadForm, WebSocketConnection, WireOptions};
+use super::wire::{Framing, PayloadForm, WebSocketConnection, WireOptions};
 use super::write_pacer::WritePacer;
 
 /// A node's Engine.IO server: opens sessions and owns the state that they share.
@@ -117,49 +117,20 @@ impl Engine {
         &*self.acceptor
     }
 
-    /// Opens a WebSocket session and runs it until it closes.
-    pub async fn serve_websocket<R, W>(
-        &self,
-        connection: WebSocketConnection<R, W>,
-        client: impl Into<Newcomer>,
-    ) where
-        R: AsyncRead + Unpin + Send,
-        W: AsyncWrite + Unpin + Send,
-    {
-        // `W` need not be `'static` here, so the sink cannot be shared with batch writer tasks.
-        self.open_with(connection.into(), client.into(), |sink| sink)
-            .await;
-    }
-
-    /// Like [`Self::serve_websocket`], but the returned future holds no handshake state.
+    /// Opens a WebSocket session, and returns the future that runs it until it closes. That future
+    /// holds no handshake state.
     pub fn open_websocket<R, W>(
         &self,
-        connection: Negotiated<R, W>,
+        connection: WebSocketConnection<R, W>,
         client: Newcomer,
     ) -> impl Future<Output = ()> + use<R, W>
     where
         R: AsyncRead + Unpin + Send,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        self.open_with(connection, client, WebSocketSink::shared)
-    }
-
-    fn open_with<R, W>(
-        &self,
-        Negotiated {
-            connection,
-            deflate,
-        }: Negotiated<R, W>,
-        client: Newcomer,
-        share: fn(WebSocketSink<W>) -> WebSocketSink<W>,
-    ) -> impl Future<Output = ()> + use<R, W>
-    where
-        R: AsyncRead + Unpin + Send,
-        W: AsyncWrite + Unpin + Send,
-    {
         let (handle, handler) = self.open(Transport::WebSocket, client);
         let max_payload = self.max_payload();
-        let framing = Framing::new(handle.sid(), deflate);
+        let framing = Framing::new(handle.sid(), connection.deflate);
         let heartbeat = self.heartbeat(handle.sid());
         let task = SessionTask {
             handle,
@@ -169,7 +140,7 @@ impl Engine {
                 &connection.received,
                 framing,
             ),
-            sink: share(WebSocketSink::new(connection.write, framing)),
+            sink: WebSocketSink::new(connection.write, framing).shared(),
             handler,
             rate_limiter: RateLimiter::with_limits(self.config.intake),
             registry: Arc::clone(&self.registry),
@@ -214,15 +185,13 @@ impl Engine {
     pub async fn upgrade_polling<R, W>(
         &self,
         polling: &Polling,
-        connection: impl Into<Negotiated<R, W>>,
+        connection: WebSocketConnection<R, W>,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let (max_payload, outbox) = (self.max_payload(), self.new_outbox());
-        polling
-            .upgrade(connection.into(), max_payload, outbox)
-            .await;
+        polling.upgrade(connection, max_payload, outbox).await;
     }
 
     /// The node ID that is encoded in this engine's sids.

@@ -45,7 +45,6 @@ mod headers;
 
 pub mod session;
 
-#[doc(hidden)]
 pub mod account;
 pub mod frames;
 pub mod outbox;
@@ -63,7 +62,6 @@ mod heartbeat;
 mod deflate;
 mod transport;
 mod websocket;
-#[doc(hidden)]
 pub mod wire;
 mod write_pacer;
 
@@ -81,7 +79,6 @@ pub mod registry;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use batch_writer::WriteScope;
 pub use client::{ClientKind, Newcomer};
 pub use close::CloseReason;
@@ -93,7 +90,6 @@ pub use forward::{Forwarded, Owners};
 pub use frames::Frames;
 pub use handler::{Acceptor, Denied, Forbidden, Handler, Message, Refused};
 pub use handshake::Handshake;
-#[doc(hidden)]
 pub use headers::{HEADERS_KEPT, header_text};
 pub use outbox::{Closed, OutboxLimits, PushError};
 pub use polling::{Polling, Upload};

@@ -32,22 +32,8 @@ pub struct WebSocketConnection<R, W> {
     pub write: W,
     /// Bytes that followed the handshake and were read with it.
     pub received: bytes::Bytes,
-}
-
-/// A WebSocket connection with the extension that its handshake negotiated.
-#[derive(Debug)]
-pub struct Negotiated<R, W> {
-    pub connection: WebSocketConnection<R, W>,
+    /// The compression that the handshake has negotiated.
     pub deflate: Option<Deflate>,
-}
-
-impl<R, W> From<WebSocketConnection<R, W>> for Negotiated<R, W> {
-    fn from(connection: WebSocketConnection<R, W>) -> Self {
-        Self {
-            connection,
-            deflate: None,
-        }
-    }
 }
 
 /// How packets become the messages of one WebSocket.

@@ -18,7 +18,7 @@ use crate::socketio::{SharedCallbacks, callbacks};
 
 /// The backends of the whole cluster, as seen by this node.
 #[derive(Debug, Clone)]
-pub struct Backends(pub(super) Arc<Hub>);
+pub(crate) struct Backends(pub(super) Arc<Hub>);
 
 impl Backends {
     /// Starts exchanging backend lists with the other nodes. The built-in handler serves the listed
@@ -48,7 +48,7 @@ impl Backends {
 
     /// Returns all backends that this node knows.
     #[must_use]
-    pub fn status(&self) -> Vec<BackendReport> {
+    pub(crate) fn status(&self) -> Vec<BackendReport> {
         let backends = self.0.registry.all().into_iter();
         let report = |backend: Arc<Backend>| BackendReport {
             id: backend.id.clone(),
@@ -64,13 +64,13 @@ impl Backends {
     }
 
     /// Rejects new backends from now on.
-    pub fn begin_drain(&self) {
+    pub(crate) fn begin_drain(&self) {
         self.0.draining.store(true, Ordering::Release);
     }
 
     /// Ends the streams of local backends after their open calls finish, or after a timeout. The
     /// backends then connect to another node, and other nodes have no calls in flight to this one.
-    pub async fn drain(&self) {
+    pub(crate) async fn drain(&self) {
         self.begin_drain();
         let hub = &self.0;
         let here = hub.registry.at(hub.node());

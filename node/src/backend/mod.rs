@@ -57,7 +57,7 @@ mod stream;
 mod tunnel;
 pub(crate) mod webhook;
 
-pub use backends::Backends;
+pub(crate) use backends::Backends;
 pub(crate) use handler::{BackendHandler, Routed};
 pub(crate) use hub::HubSettings;
-pub use service::BackendDoor;
+pub(crate) use service::BackendDoor;

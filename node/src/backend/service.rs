@@ -29,17 +29,17 @@ use crate::socketio::{Io, Refusal};
 
 /// The backend service on the API port. It rejects backends until this node serves.
 #[derive(Debug, Clone, Default)]
-pub struct BackendDoor(Arc<Late<Backends>>);
+pub(crate) struct BackendDoor(Arc<Late<Backends>>);
 
 impl BackendDoor {
     /// Starts accepting backends.
-    pub fn unlock(&self, backends: &Backends) {
+    pub(crate) fn unlock(&self, backends: &Backends) {
         self.0.set(backends.clone());
     }
 
     /// Returns the backends, or `None` until this node serves.
     #[must_use]
-    pub fn backends(&self) -> Option<&Backends> {
+    pub(crate) fn backends(&self) -> Option<&Backends> {
         self.0.get()
     }
 
@@ -48,7 +48,7 @@ impl BackendDoor {
     }
 
     /// Returns the service's gRPC routes.
-    pub fn router(&self) -> axum::Router {
+    pub(crate) fn router(&self) -> axum::Router {
         let service = BackendServer::new(Service(self.clone()))
             .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX);
@@ -85,7 +85,7 @@ async fn run(
     caller: Caller,
     mut incoming: Streaming<FromBackend>,
 ) {
-    let served = match hello(&hub, &caller, &mut incoming).await {
+    let served = match hello(&caller, &mut incoming).await {
         Ok(description) => serve(&hub, &stream, &caller, description, incoming).await,
         Err(status) => Err(status),
     };
@@ -99,7 +99,6 @@ async fn run(
 }
 
 async fn hello(
-    hub: &Hub,
     caller: &Caller,
     incoming: &mut Streaming<FromBackend>,
 ) -> Result<Description, Status> {

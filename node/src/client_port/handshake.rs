@@ -18,7 +18,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use roomcast_engine::moving::RemoteSession;
-use roomcast_engine::wire::{Deflate, Negotiated};
+use roomcast_engine::wire::Deflate;
 use roomcast_engine::{ClientKind, Denied, Handshake, Newcomer, Polling, Sid, WebSocketConnection};
 use roomcast_platform::edge::TcpStream;
 use roomcast_platform::outages::{Activity, Affects, Outages};
@@ -379,12 +379,10 @@ fn run<R, W>(
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,
 {
-    let connection = Negotiated {
-        connection: WebSocketConnection {
-            read,
-            write,
-            received,
-        },
+    let connection = WebSocketConnection {
+        read,
+        write,
+        received,
         deflate,
     };
     let engine = Arc::clone(&shared.engine);

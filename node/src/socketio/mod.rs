@@ -21,7 +21,7 @@
 
 mod arguments;
 mod connect;
-mod connection;
+pub(crate) mod connection;
 mod emit;
 mod fences;
 mod handler;
@@ -41,8 +41,7 @@ mod tests;
 pub use arguments::{Answer, Answers, ArgumentError, Binary};
 pub(crate) use connect::checks::TokenPolicy;
 pub(crate) use connection::client::INVALID_NAMESPACE;
-#[doc(hidden)]
-pub use connection::client::{Clients, Door};
+pub(crate) use connection::client::{Clients, Door};
 pub(crate) use connection::slot::HandlerInput;
 pub(crate) use emit::broadcast::EventClass;
 pub use emit::broadcast::{Broadcast, Unlogged};

@@ -132,9 +132,10 @@ impl Node {
             read,
             write,
             received: Bytes::new(),
+            deflate: None,
         };
         let engine = Arc::clone(&self.engine);
-        tokio::spawn(async move { engine.open_websocket(connection.into(), newcomer).await });
+        tokio::spawn(async move { engine.open_websocket(connection, newcomer).await });
         Wire::in_memory(client).await.unwrap()
     }
 

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use roomcast::socketio::{
-    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Recovery, Rejection, Socket,
+    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Recovery, Socket,
+    Unadmitted,
 };
 use serde_json::Value;
 
@@ -49,13 +50,17 @@ fn is_room(name: &str) -> bool {
 
 #[async_trait]
 impl Handler for App {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
         let name = request.auth.get("name").and_then(Value::as_str);
-        Ok(Admission {
+        Ok(Decision::from(Admission {
             identity: name.map(str::to_owned),
             recovery: self.recovery,
             ..Admission::default()
-        })
+        }))
     }
 
     async fn on_connect(&self, socket: &Socket) {

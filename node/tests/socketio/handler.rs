@@ -8,7 +8,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use roomcast::internal::{ClientPort, ClientPortParts, Clients, Door, Readiness, listener};
 use roomcast::socketio::{
-    Ack, Admission, ConnectRequest, Event, Handler, Namespaces, Rejection, Socket, Target,
+    Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Rejection, Socket,
+    Target, Unadmitted,
 };
 use roomcast_client::{Args, Client, ClientOptions, Connected, Inbox, Notice, SocketOptions};
 use roomcast_cluster::{Cluster, Startup};
@@ -113,17 +114,22 @@ impl App {
 
 #[async_trait]
 impl Handler for App {
-    async fn admit(&self, request: &ConnectRequest<'_>) -> Result<Admission, Rejection> {
+    async fn decide_with(
+        &self,
+        request: &ConnectRequest<'_>,
+        _: Known<'_>,
+    ) -> Result<Decision, Unadmitted> {
         let Some(name) = request.auth.get("name").and_then(Value::as_str) else {
             return Err(Rejection {
                 message: "who are you?".into(),
                 data: Some(json!({ "missing": "name" })),
-            });
+            }
+            .into());
         };
-        Ok(Admission {
+        Ok(Decision::from(Admission {
             identity: Some(name.to_owned()),
             ..Admission::default()
-        })
+        }))
     }
 
     async fn on_connect(&self, socket: &Socket) {

@@ -19,7 +19,7 @@ use crate::engine::Engine;
 use crate::handler::Adopted;
 use crate::handover::MovingSession;
 use crate::session_task::SessionTask;
-use crate::wire::{Framing, Negotiated};
+use crate::wire::{Framing, WebSocketConnection};
 
 impl Engine {
     /// Handles a WebSocket upgrade for a session that another node owns.
@@ -29,14 +29,14 @@ impl Engine {
     pub async fn upgrade_elsewhere<R, W>(
         &self,
         sid: Sid,
-        connection: impl Into<Negotiated<R, W>>,
+        connection: WebSocketConnection<R, W>,
         owner: Box<dyn RemoteSession>,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         // Both futures are boxed, so that an idle session does not keep the memory of the move.
-        if let Some(session) = Box::pin(self.take_over(sid, connection.into(), owner)).await {
+        if let Some(session) = Box::pin(self.take_over(sid, connection, owner)).await {
             session.await;
         }
     }
@@ -45,17 +45,14 @@ impl Engine {
     async fn take_over<R, W>(
         &self,
         sid: Sid,
-        Negotiated {
-            connection,
-            deflate,
-        }: Negotiated<R, W>,
+        connection: WebSocketConnection<R, W>,
         mut owner: Box<dyn RemoteSession>,
     ) -> Option<BoxFuture<'static, ()>>
     where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        let framing = Framing::new(sid, deflate);
+        let framing = Framing::new(sid, connection.deflate);
         let mut probe = Probe::new(connection, framing, self.max_payload(), self.new_outbox());
         let probing = timeout(limits::PROBE_DEADLINE, probed(&mut probe, &mut *owner));
         match probing.await.unwrap_or(Err(OwnerLost)) {

@@ -12,7 +12,7 @@ use super::super::sid::Sid;
 use crate::engine::Engine;
 use crate::error::RequestError;
 use crate::handover::{Departure, Left, MovingSession};
-use crate::wire::{Deflate, Negotiated, WebSocketConnection};
+use crate::wire::{Deflate, WebSocketConnection};
 
 /// A probe of a local session by a WebSocket on another node. If it is dropped, the session stays
 /// on polling.
@@ -96,12 +96,9 @@ impl RemoteProbe {
             read,
             write,
             received,
-        };
-        let max_payload = self.engine.max_payload();
-        let connection = Negotiated {
-            connection,
             deflate: self.deflate,
         };
+        let max_payload = self.engine.max_payload();
         self.upgrading.tunnel(connection, max_payload).await;
     }
 

@@ -23,7 +23,7 @@ use crate::handover::Departure;
 use crate::outbox::{Batch, Outbox};
 use crate::transport::{FrameSink, PacketSource};
 use crate::websocket::{WebSocketSink, WebSocketSource};
-use crate::wire::{Framing, Negotiated, WebSocketConnection};
+use crate::wire::{Framing, WebSocketConnection};
 
 type AnyRead = Box<dyn AsyncRead + Send + Unpin>;
 type AnyWrite = Box<dyn AsyncWrite + Send + Unpin>;
@@ -33,10 +33,7 @@ impl Polling {
     /// WebSocket. Returns when that is decided, and the session task continues either way.
     pub(crate) async fn upgrade<R, W>(
         &self,
-        Negotiated {
-            connection,
-            deflate,
-        }: Negotiated<R, W>,
+        connection: WebSocketConnection<R, W>,
         max_payload: usize,
         outbox: Outbox,
     ) where
@@ -44,7 +41,7 @@ impl Polling {
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let sid = self.session().sid();
-        let framing = Framing::new(sid, deflate);
+        let framing = Framing::new(sid, connection.deflate);
         let mut probe = Probe::new(boxed(connection), framing, max_payload, outbox);
         let Some(upgrading) = self.begin_upgrade() else {
             debug!(?sid, "rejected a second WebSocket upgrade for a session");
@@ -106,17 +103,14 @@ impl UpgradeGuard {
     /// Completes the upgrade with a tunnel to the node on which the client confirmed.
     pub(crate) async fn tunnel<R, W>(
         self,
-        Negotiated {
-            connection,
-            deflate,
-        }: Negotiated<R, W>,
+        connection: WebSocketConnection<R, W>,
         max_payload: usize,
     ) where
         R: AsyncRead + Unpin + Send + 'static,
         W: AsyncWrite + Unpin + Send + 'static,
     {
         let connection = boxed(connection);
-        let framing = Framing::new(self.polling.session().sid(), deflate);
+        let framing = Framing::new(self.polling.session().sid(), connection.deflate);
         let source =
             WebSocketSource::new(connection.read, max_payload, &connection.received, framing);
         let sink = WebSocketSink::new(connection.write, framing);
@@ -270,6 +264,7 @@ where
         read: Box::new(connection.read),
         write: Box::new(connection.write),
         received: connection.received,
+        deflate: connection.deflate,
     }
 }
 

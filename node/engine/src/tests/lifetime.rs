@@ -280,11 +280,11 @@ async fn a_drain_closes_sessions_at_the_configured_rate() {
             read,
             write,
             received: Bytes::new(),
+            deflate: None,
         };
         let remote = SocketAddr::from(([127, 0, 0, 1], 1));
         let handshake = Handshake::new(Vec::new(), &http::HeaderMap::new(), remote);
-        let engine = Arc::clone(&rig.engine);
-        tokio::spawn(async move { engine.serve_websocket(connection, handshake).await });
+        tokio::spawn(rig.engine.open_websocket(connection, handshake.into()));
         clients.push(client);
     }
     tokio::task::yield_now().await;

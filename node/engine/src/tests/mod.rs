@@ -190,17 +190,15 @@ async fn rig_on_wire(
         read,
         write,
         received,
+        deflate: None,
     };
     let remote = SocketAddr::from(([127, 0, 0, 1], 1));
     let (name, value) = query.split_once('=').unwrap();
     let query = vec![(name.to_owned(), value.to_owned())];
     let handshake = Handshake::new(query, &http::HeaderMap::new(), remote);
     let owner = Arc::clone(&engine);
-    let task = tokio::spawn(async move {
-        owner
-            .open_websocket(connection.into(), handshake.into())
-            .await
-    });
+    let task =
+        tokio::spawn(async move { owner.open_websocket(connection, handshake.into()).await });
     let session = loop {
         if let Some(session) = opener.session.lock().clone() {
             break session;

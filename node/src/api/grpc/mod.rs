@@ -28,7 +28,7 @@ use crate::api::http::StatusSource;
 use crate::api::operations::Operations;
 
 /// Returns the gRPC routes.
-pub fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
+pub(crate) fn router(operations: Arc<Operations>, status: Arc<dyn StatusSource>) -> Router {
     let service = Arc::new(Service { operations, status });
     let namespaces = NamespacesServer::from_arc(Arc::clone(&service))
         .max_decoding_message_size(limits::API_REQUEST_BYTES_MAX);

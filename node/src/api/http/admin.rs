@@ -168,7 +168,7 @@ async fn backup(
 }
 
 /// The bytes of a backup file, streamed as they are read. A partial stream is not a valid backup.
-pub type BackupStream = BoxStream<'static, io::Result<Bytes>>;
+pub(crate) type BackupStream = BoxStream<'static, io::Result<Bytes>>;
 
 /// Runs the admin commands.
 #[async_trait]
@@ -191,7 +191,7 @@ pub(crate) trait Commands: Send + Sync + 'static {
 /// A snapshot that was built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-pub struct SnapshotReport {
+pub(crate) struct SnapshotReport {
     /// The group's number.
     pub group: GroupId,
     /// The index of the last entry that the snapshot covers.

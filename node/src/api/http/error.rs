@@ -64,7 +64,7 @@ impl From<Refusal> for HttpError {
 
 /// The reason why an admin command failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AdminError {
+pub(crate) enum AdminError {
     /// The command is invalid, for example for an unknown group or node. HTTP 400.
     #[error("{0}")]
     Invalid(String),

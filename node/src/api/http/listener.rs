@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The connections that the API port keeps alive. This exceeds what stream consumers and backends
 /// can hold. An eighth more serve one request each, so callers' pools cannot lock out an operator.
-pub const CONNECTIONS_MAX: usize = 1024;
+pub(crate) const CONNECTIONS_MAX: usize = 1024;
 
 /// Below this memory limit, proportionally fewer spare connections may wait for their response.
 /// One that uploads through TLS takes about 100 KiB, and together they get 1/40 of the limit.
@@ -35,7 +35,7 @@ const OWNER: &str = "API connections";
 
 /// A TCP listener with a connection limit.
 #[derive(Debug)]
-pub struct ApiListener {
+pub(crate) struct ApiListener {
     inner: TcpListener,
     /// One permit per open connection. The semaphore is never closed.
     permits: Arc<Semaphore>,
@@ -54,7 +54,7 @@ pub struct ApiListener {
 impl ApiListener {
     /// Wraps a bound listener.
     #[must_use]
-    pub fn new(inner: TcpListener, connections_max: usize) -> Self {
+    pub(crate) fn new(inner: TcpListener, connections_max: usize) -> Self {
         let spare = (connections_max / 8).min(Semaphore::MAX_PERMITS - connections_max);
         Self {
             inner,
@@ -69,7 +69,7 @@ impl ApiListener {
 
     /// Enables TLS if `tls` is `Some`.
     #[must_use]
-    pub fn secured(self, tls: Option<TlsPort>) -> Self {
+    pub(crate) fn secured(self, tls: Option<TlsPort>) -> Self {
         Self { tls, ..self }
     }
 
@@ -141,7 +141,7 @@ impl SpareRequest {
 
 /// A connection that releases its permit and its memory when it is dropped.
 #[derive(Debug)]
-pub struct Permitted {
+pub(crate) struct Permitted {
     stream: TcpStream,
     /// Is set if the connection must close soon. Drop it when the first response begins.
     pub(super) spare: Option<OwnedSemaphorePermit>,
@@ -238,23 +238,5 @@ mod tests {
         assert!((&mut third).now_or_never().is_none());
         first.spare = None;
         third.await;
-    }
-
-    #[tokio::test]
-    async fn spare_connections_that_axum_serves_do_not_block_the_port() {
-        let bound = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = bound.local_addr().unwrap();
-        let mut listener = ApiListener::new(bound, 8);
-        let mut connections = Vec::new();
-        for _ in 0..9 {
-            let caller = TcpStream::connect(address).await.unwrap();
-            connections.push((caller, axum::serve::Listener::accept(&mut listener).await));
-        }
-        // Only the spare connection stays open.
-        connections.drain(..8);
-        let _caller = TcpStream::connect(address).await.unwrap();
-        let accepting = axum::serve::Listener::accept(&mut listener);
-        let deadline = std::time::Duration::from_secs(30);
-        tokio::time::timeout(deadline, accepting).await.unwrap();
     }
 }

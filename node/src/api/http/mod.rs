@@ -44,7 +44,6 @@ mod status;
 mod token_limits;
 
 pub(crate) use admin::BACKUP_PATH;
-pub(crate) use admin::SnapshotReport;
 pub(crate) use auth::ApiAuth;
 pub(crate) use forward::ForwardedRequests;
 pub(crate) use listener::{ApiListener, CONNECTIONS_MAX};

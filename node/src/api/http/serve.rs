@@ -30,7 +30,7 @@ use super::listener::{ApiListener, SpareRequest};
 const SPARE_TIME: Duration = Duration::from_secs(2);
 
 /// Serves until `stop` is cancelled, then finishes the responses in progress.
-pub async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
+pub(crate) async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
     let tls = listener.tls();
     let connections = GracefulShutdown::new();
     loop {

@@ -141,7 +141,7 @@ async fn status_response(
 
 /// Reports a node's status.
 #[async_trait]
-pub trait StatusSource: Send + Sync + 'static {
+pub(crate) trait StatusSource: Send + Sync + 'static {
     /// Returns the current status. Its cost does not depend on the size of the state, because it
     /// reports the most recently computed hashes.
     async fn report(&self) -> NodeReport;
@@ -357,7 +357,7 @@ pub struct GroupReport {
 /// The group of a namespace, as returned by `GET /v1/status?namespace=/chat`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(inline))]
-pub struct NamespaceReport {
+pub(crate) struct NamespaceReport {
     /// The namespace's name.
     pub name: String,
     /// The group that stores the namespace.

@@ -26,7 +26,7 @@ pub(crate) use refusal::{
     error_of, grpc_code, http_error_of, http_status, no_such_event, not_found, refusal_status,
     unauthenticated,
 };
-pub use report::BackendReport;
+pub(crate) use report::BackendReport;
 pub(crate) use target::{
     audience, class, data, event_offset, limit, names, namespace, offset, resume_offset, room,
     socket_id, target, timeout,

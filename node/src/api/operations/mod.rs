@@ -39,7 +39,7 @@ use crate::socketio::{Code, Io, OperationError, Refusal, Target};
 /// The application operations of this node. Every operation fails with `unavailable` until the node
 /// has joined its cluster.
 #[derive(Debug, Default)]
-pub struct Operations {
+pub(crate) struct Operations {
     io: Late<Io>,
     caller: Caller,
 }

@@ -11,7 +11,7 @@
 //! - `wrong_parser`: rejects a client that uses another parser.
 
 pub(super) mod capacity;
-pub(super) mod client;
+pub(crate) mod client;
 pub(super) mod cursor;
 pub(super) mod implicit_connect;
 pub(super) mod moving;

@@ -19,7 +19,7 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, Resume, resume};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::peer::moved_client::Pair;
-use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken, SenderRooms};
+use roomcast_proto::peer::{MovedClient, MovedPacket, MovedSocket, MovedToken};
 use roomcast_proto::socketio::tree;
 use roomcast_types::ids::{Pid, Position};
 use roomcast_types::limits;

@@ -89,7 +89,7 @@ pub(super) fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
 }
 
 /// Returns the routes of the application operations.
-pub fn router(operations: Shared) -> Router {
+pub(crate) fn router(operations: Shared) -> Router {
     all(routes())
         .layer(DefaultBodyLimit::max(limits::API_REQUEST_BYTES_MAX))
         .with_state(operations)

@@ -12,7 +12,7 @@ use super::open;
 use super::scopes::served;
 use crate::api::http::json::{self, OPENAPI};
 use crate::api::http::scopes::rule;
-use crate::api::http::{admin, settings, status};
+use crate::api::http::{admin, diagnostics, settings, status};
 use crate::api::operations::Operations;
 
 const METHODS: [Method; 5] = [

@@ -22,7 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
-use super::admin::Commands;
+use super::admin::{Commands, SnapshotReport};
 use super::error::{AdminError, HttpError};
 use super::status::PeerReport;
 use super::*;
