@@ -160,14 +160,6 @@ async fn an_application_gets_no_client_before_it_listens() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
-async fn an_application_gets_no_client_before_it_listens_below_feature_level_5() {
-    let spec = spec().flag("--feature-level-max", "4");
-    let cluster = Cluster::start(&spec).await.unwrap();
-    succeed(node(Some(&cluster), "startup.test.mjs").env("BELOW_LEVEL_5", "1")).await;
-}
-
-#[tokio::test]
-#[ignore = "needs Node.js packages"]
 async fn an_application_works_as_on_one_server() {
     pass("application.test.mjs").await;
 }

@@ -13,14 +13,10 @@ const MEMBER: usize = 0;
 const GATEWAY: usize = 1;
 
 /// The pool `reads` and the log cache have 3 MiB each.
-async fn start(level: u32) -> Cluster {
+async fn start() -> Cluster {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
     let spec = spec.flag("--memory-limit", "128MiB");
-    let spec = spec.flag("--feature-level-max", &level.to_string());
     let cluster = Cluster::start(&spec).await.unwrap();
-    let levels = ("roomcast_feature_level", &[][..]);
-    let reached = cluster.wait_metric(levels, |levels| levels == [f64::from(level); 2]);
-    reached.await.unwrap();
     cluster.wait_thin(GATEWAY).await.unwrap();
     cluster
 }
@@ -54,7 +50,7 @@ async fn bytes_read(cluster: &Cluster) -> usize {
 
 #[tokio::test]
 async fn a_gateway_receives_only_the_events_that_it_reads() {
-    let cluster = start(9).await;
+    let cluster = start().await;
     for round in 0..10 {
         publish(&cluster, 0..100, round, 1_000).await;
         publish(&cluster, 100..101, round, 500_000).await;
@@ -70,12 +66,10 @@ async fn a_gateway_receives_only_the_events_that_it_reads() {
 
 #[tokio::test]
 async fn reads_that_exceed_the_pool_wait_for_it() {
-    for level in [8, 9] {
-        let cluster = start(level).await;
-        for (round, room) in (0..2).flat_map(|round| (0..16).map(move |room| (round, room))) {
-            publish(&cluster, room..room + 1, round, 300_000).await;
-        }
-        let both = |room| [MEMBER, GATEWAY].map(|node| replay(&cluster, node, room, 2));
-        join_all((0..16).flat_map(both)).await;
+    let cluster = start().await;
+    for (round, room) in (0..2).flat_map(|round| (0..16).map(move |room| (round, room))) {
+        publish(&cluster, room..room + 1, round, 300_000).await;
     }
+    let both = |room| [MEMBER, GATEWAY].map(|node| replay(&cluster, node, room, 2));
+    join_all((0..16).flat_map(both)).await;
 }

@@ -159,31 +159,24 @@ async fn a_removed_room_rule_can_be_put_back_until_the_change_is_confirmed() {
 }
 
 #[tokio::test]
-async fn a_restored_cluster_uses_its_settings_but_shortens_retention_only_after_its_upgrade() {
-    const HELD: &str = "feature_level_max = 8\n";
+async fn a_restored_cluster_uses_its_own_settings_with_a_grace_period() {
     let folder = tempfile::tempdir().unwrap();
     let files = ["1.toml", "2.toml", "3.toml"].map(|name| folder.path().join(name));
     let mut spec = ClusterSpec::new(3).flag("--groups", "2");
     for (index, file) in files.iter().enumerate() {
-        std::fs::write(file, format!("{HELD}{WITH_RULE}")).unwrap();
+        std::fs::write(file, WITH_RULE).unwrap();
         spec = spec.node_flag(index, "--config", file.to_str().unwrap());
     }
     let mut cluster = Cluster::start(&spec).await.unwrap();
     wait_proposed(&cluster, true).await;
-    let namespaces = fill_inboxes(&cluster).await;
+    fill_inboxes(&cluster).await;
     let backup = back_up(&cluster).await;
 
     let changed = WITH_RULE.replace("1s", "2s").replace("inbox", "other");
-    for (file, text) in files.iter().zip([&*changed, "", HELD]) {
+    for (file, text) in files.iter().zip([&*changed, "", ""]) {
         std::fs::write(file, text).unwrap();
     }
     restore_in_place(&mut cluster, 3, &backup).await;
-    wait_status(&cluster, "setting retention is 2s").await;
-    wait_inboxes(&cluster, &namespaces, true).await;
-
-    std::fs::write(&files[2], "").unwrap();
-    cluster.nodes[2].kill9().unwrap();
-    cluster.restart(2).await.unwrap();
     wait_status(&cluster, "2 events are hidden").await;
 }
 

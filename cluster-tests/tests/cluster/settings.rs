@@ -100,23 +100,16 @@ async fn nodes_with_different_settings_end_with_equal_states() {
 }
 
 #[tokio::test]
-async fn a_room_rule_waits_for_its_feature_level_and_keeps_a_last_value_through_a_crash() {
+async fn a_room_rule_keeps_a_last_value_through_a_crash() {
     let spec = ClusterSpec::new(1)
         .flag("--groups", "1")
         .flag("--retention", "1s")
-        .flag("--retention-by-room", "/#gauge=last:1")
-        .flag("--feature-level-max", "4");
+        .flag("--retention-by-room", "/#gauge=last:1");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let becomes_one = async |cluster: &Cluster, metric: (&str, &[&str])| {
         let reached = cluster.wait_metric(metric, |sums| sums == [1.0]);
         timeout(SOON, reached).await.expect(metric.0).unwrap();
     };
-    becomes_one(&cluster, ("roomcast_settings_differing", &[])).await;
-    cluster.nodes[0].kill9().unwrap();
-    let args = cluster.nodes[0].args_mut();
-    let at = args.iter().position(|it| it == "--feature-level-max");
-    args.drain(at.unwrap()..at.unwrap() + 2);
-    cluster.restart(0).await.unwrap();
     becomes_one(&cluster, ("roomcast_setting", &["retention-by-room"])).await;
 
     let mut publisher = LeanSocket::connect(cluster.addrs[0].client).await.unwrap();

@@ -223,43 +223,6 @@ async fn events_go_only_to_the_gateways_that_have_their_room() {
 }
 
 #[tokio::test]
-async fn a_full_gateway_becomes_thin_and_keeps_its_clients() {
-    // The lease outlasts the member's restart.
-    let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
-    let spec = spec.flag("--lease", "60s");
-    let spec = spec.node_flag(MEMBER, "--feature-level-max", "7");
-    let mut cluster = Cluster::start(&spec).await.unwrap();
-    let _ann = open(&cluster, MEMBER, "ann").await;
-    let mut bob = open(&cluster, BUSY, "bob").await;
-    bob.join("r").await.unwrap();
-    let held = cluster.wait_metric(HELD, |held| held == [2.0; 2]);
-    held.await.unwrap();
-
-    cluster.nodes[MEMBER].kill9().unwrap();
-    let args = cluster.nodes[MEMBER].args_mut();
-    let at = args.iter().position(|arg| arg == "--feature-level-max");
-    args.drain(at.unwrap()..at.unwrap() + 2);
-    cluster.restart(MEMBER).await.unwrap();
-    let mut ann = open(&cluster, MEMBER, "ann").await;
-    let mut published = 0;
-    while metric(&cluster, BUSY, HELD.0).await != 1.0 {
-        assert!(published < 1000, "the gateway stays full");
-        ann.publish(json!("r"), "e", &[json!(published)])
-            .await
-            .unwrap();
-        published += 1;
-        bob.wait_events(published, SOON).await.unwrap();
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    bob.publish(json!("r"), "e", &[json!(published)])
-        .await
-        .unwrap();
-    bob.wait_events(published + 1, SOON).await.unwrap();
-    let numbers = bob.events.iter().map(|event| event[1].as_u64().unwrap());
-    assert!(numbers.eq(0..=published as u64));
-}
-
-#[tokio::test]
 async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     let spec = spec().flag("--rooms-per-namespace", "64");
     let cluster = Cluster::start(&spec).await.unwrap();

@@ -165,15 +165,3 @@ async fn idle_streams_read_only_for_their_markers_and_miss_nothing() {
         assert!(matches!(what, What::Mark(_)), "{what:?}");
     }
 }
-
-#[tokio::test]
-async fn a_gateway_serves_presence_and_streams_with_the_queries_of_feature_level_9() {
-    let cluster = start(&[("--feature-level-max", "9")]).await;
-    let [_, of_rooms] = change_watched_rooms(&cluster, GATEWAY, 20).await;
-    assert_eq!(of_rooms, 20.0);
-    let mut ann = open(&cluster, MEMBER, "ann").await;
-    let mut stream = follow(&cluster, GATEWAY, "r").await;
-    for _ in 0..3 {
-        publish(&mut ann, "r", &mut stream).await;
-    }
-}

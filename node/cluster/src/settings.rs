@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
-use roomcast_state::Feature;
 use roomcast_types::units;
 
 const NO_EARLY_DROPS_MS: u64 = roomcast_state::Settings::NO_EARLY_DROPS_MS;
@@ -116,18 +115,6 @@ pub const SETTINGS: &[Setting] = &[
 ];
 
 impl Setting {
-    /// The feature without which apply ignores the setting.
-    pub(crate) fn feature(&self) -> Option<Feature> {
-        match self.flag {
-            "retention-grace" => Some(Feature::Grace),
-            "retention-by-room" => Some(Feature::RoomRules),
-            "sessions-per-identity-max" | "sessions-per-identity-policy" => {
-                Some(Feature::Permissions)
-            }
-            _ => None,
-        }
-    }
-
     /// The value as a number: milliseconds, bytes or a count.
     pub(crate) fn number(&self, settings: &Settings) -> u64 {
         (self.get)(settings)

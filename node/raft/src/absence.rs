@@ -1,8 +1,8 @@
 //! Establishes that no member has an entry any more.
 //!
-//! If no member has an entry any more, its readers would fail until its events expire. From feature
-//! level 9, a node that cannot backfill an entry therefore asks all voters and learners whether
-//! they lack it too. Dropping an event is permanent, so the evidence must be complete:
+//! If no member has an entry any more, its readers would fail until its events expire. A node that
+//! cannot backfill an entry therefore asks all voters and learners whether they lack it too.
+//! Dropping an event is permanent, so the evidence must be complete:
 //!
 //! - **Every member must confirm that it has purged the entry and has it in no file.** Silence, an
 //!   error or a failed read confirms nothing. An unreachable member therefore delays the decision
@@ -50,7 +50,6 @@ impl Absence {
 impl Consensus {
     /// Asks every voter and learner, including this node, which of these entries it lacks. An entry
     /// is absent only if all of them say so. `indexes` must be ascending.
-    #[doc(hidden)]
     pub async fn absence(&self, group: GroupId, indexes: &[u64]) -> Absence {
         let Some(group) = self.group(group) else {
             return Absence::default();

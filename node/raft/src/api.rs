@@ -25,7 +25,6 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Replaces the state with a snapshot. No effects are reported for its contents.
     async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError>;
     /// Like [`Self::restore`], but loads the snapshot only when it is needed.
-    #[doc(hidden)]
     async fn restore_from(
         &self,
         load: BoxFuture<'static, Result<Bytes, RestoreError>>,
@@ -45,17 +44,14 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
     /// The epoch of the applied log; 0 if it has none.
-    #[doc(hidden)]
     fn log_epoch(&self) -> u64 {
         0
     }
     /// What this state follows, if the node is a gateway.
-    #[doc(hidden)]
     fn following(&self) -> Following {
         Following::Entries
     }
     /// Applies a page of effects on a gateway, which is thin afterwards.
-    #[doc(hidden)]
     async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
         let _: Bytes = page;
         Err(RestoreError("this state needs every entry".to_owned()))
@@ -63,7 +59,6 @@ pub trait StateMachine: Send + Sync + 'static {
 }
 
 /// What a gateway needs from a replica.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Following {
     /// Every entry, because the gateway holds the whole state.
@@ -75,7 +70,6 @@ pub enum Following {
 }
 
 /// The result of [`StateMachine::apply_effects`].
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct EffectsApplied {
     /// The gateway has its effects through this entry.

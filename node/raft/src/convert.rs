@@ -155,7 +155,6 @@ pub(crate) fn append_to_wire(
         leader_commit: request.leader_commit.as_ref().map(log_id_to_wire),
         entries: request.entries.iter().map(entry_to_wire).collect(),
         only_news: false,
-        reads_disk_lag: true,
     }
 }
 

@@ -121,7 +121,6 @@ impl Consensus {
     ///
     /// A member asks the leader first, because it has applied the most. A gateway starts with the
     /// replica that it follows, and otherwise asks the leader last, to spare it the work.
-    #[doc(hidden)]
     #[must_use]
     pub fn replicas_to_read(&self, group: GroupId) -> Vec<NodeId> {
         let (leader, mut members) = (self.status(group).leader, self.other_members());
@@ -145,7 +144,6 @@ impl Consensus {
     }
 
     /// Returns an applied command if it is in this node's memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn read_cached(&self, group: GroupId, index: u64) -> Option<Bytes> {
         let (_, command) = match &*self.role {
@@ -167,7 +165,6 @@ impl Consensus {
     ///
     /// # Errors
     /// A disk operation failed.
-    #[doc(hidden)]
     pub async fn read_local(
         &self,
         group: GroupId,
@@ -216,7 +213,6 @@ impl Consensus {
     }
 
     /// Fetches one page with a prefix of these commands. It is empty if no member has the first.
-    #[doc(hidden)]
     pub async fn fetch_first(&self, group: GroupId, indexes: &[u64]) -> Vec<(u64, Bytes)> {
         let Some(first) = indexes.first() else {
             return Vec::new();

@@ -98,7 +98,7 @@ impl KeyStore for DiskAndPeers {
             match response.map(|it| serde_json::from_slice::<Vec<KeyCopy>>(&it.body)) {
                 Ok(Ok(received)) => copies.extend(received),
                 // The node runs an earlier version, and would lose its keys in a restart.
-                Ok(Err(_)) | Err(NodeRequestError::Unsupported(_)) => is_partial = true,
+                Ok(Err(_)) => is_partial = true,
                 Err(NodeRequestError::Unknown(_) | NodeRequestError::NoResponse(..)) => {}
             }
         }

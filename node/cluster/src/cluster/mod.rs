@@ -55,7 +55,6 @@ pub struct Cluster {
 }
 
 /// The fields of a [`Cluster`]. They are behind an [`Opaque`] to keep compile times short.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ClusterParts {
     pub(crate) local: Arc<LocalGroups>,
@@ -114,7 +113,6 @@ impl Cluster {
     }
 
     /// The keys of the cluster settings that this node's configuration sets.
-    #[doc(hidden)]
     #[must_use]
     pub fn given_settings(&self) -> Vec<&'static str> {
         let tracker = self.settings.get();
@@ -122,7 +120,6 @@ impl Cluster {
     }
 
     /// The grace periods that run now. A thin gateway knows none.
-    #[doc(hidden)]
     #[must_use]
     pub fn grace(&self) -> GraceSummary {
         grace::summary(&self.local)
@@ -132,7 +129,6 @@ impl Cluster {
     ///
     /// # Errors
     /// A human-readable reason, if this node is a thin gateway or lacks a lease.
-    #[doc(hidden)]
     pub async fn preview_settings(&self, proposed: Settings) -> Result<Vec<Removals>, String> {
         grace::preview(&self.local, &self.scanning, proposed).await
     }
@@ -142,7 +138,6 @@ impl Cluster {
     ///
     /// # Errors
     /// If this node is a thin gateway, lacks a lease or times out.
-    #[doc(hidden)]
     pub async fn confirm_settings(&self) -> Result<GraceSummary, CommandError> {
         grace::confirm(&self.local).await
     }
@@ -189,14 +184,12 @@ impl Cluster {
     }
 
     /// This node's memory.
-    #[doc(hidden)]
     #[must_use]
     pub fn memory(&self) -> &Arc<Memory> {
         &self.consensus().peers().memory
     }
 
     /// The memory that the states of all groups count for; 0 on a thin gateway.
-    #[doc(hidden)]
     #[must_use]
     pub fn state_bytes(&self) -> u64 {
         self.groups()
@@ -206,7 +199,6 @@ impl Cluster {
     }
 
     /// The memory that the pools, the state and the caches of entries count for.
-    #[doc(hidden)]
     #[must_use]
     pub fn accounted_bytes(&self) -> usize {
         let groups = self.groups().iter();
@@ -216,7 +208,6 @@ impl Cluster {
     }
 
     /// Divides a new memory limit. The leaders learn the state's part with the next lease renewal.
-    #[doc(hidden)]
     pub fn set_memory_limit(&self, limit: u64) {
         let memory = self.memory();
         memory.set_limit(limit);

@@ -11,9 +11,9 @@ use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
 use roomcast_proto::socketio::Parser;
-use roomcast_raft::peers::{Outside, PeerHandler, Waits};
+use roomcast_raft::peers::{Outside, PeerHandler};
 use roomcast_raft::{Config, Consensus, StartError, StateMachine};
-use roomcast_state::{ExpiredSession, Feature, Features};
+use roomcast_state::ExpiredSession;
 use roomcast_types::ids::{Entropy, GroupId};
 use roomcast_types::limits;
 use tokio::sync::mpsc;
@@ -25,7 +25,7 @@ use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
 use crate::group::{Group, GroupSetup};
 use crate::local::LocalGroups;
-use crate::peers::gateways::{self, GatewayDirectory};
+use crate::peers::gateways::GatewayDirectory;
 use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::ServerEvents;
@@ -65,7 +65,7 @@ pub struct Startup {
 
 impl Startup {
     fn may_be_thin(&self) -> bool {
-        !self.has_application && Features::of_level(self.supported_level).has(Feature::ThinGateways)
+        !self.has_application
     }
 }
 
@@ -109,12 +109,13 @@ impl Cluster {
         };
         let handler: Arc<dyn PeerHandler> = Arc::<PeerDispatcher>::clone(&peers);
         let (config, peer, outside) = (start.consensus, start.peer, start.outside);
-        let (waits, address) = (outside.waits.clone(), outside.advertised.first().cloned());
+        let address = outside.advertised.first().cloned();
         let consensus =
-            Consensus::start_within(start.memory, config, outside, peer, &machine, handler).await?;
+            Consensus::start(start.memory, config, outside, peer, &machine, handler).await?;
         let created = created.into_inner();
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
-        discover_gateways(&consensus, replicas.clone(), &waits).await;
+        let gateways = GatewayDirectory(replicas.clone());
+        consensus.peers().set_directory(Arc::new(gateways));
         let node = consensus.node_id();
         let requests = Arc::new(socket_requests(&consensus, start.entropy.bits64()));
         let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
@@ -211,13 +212,4 @@ impl Cluster {
 fn socket_requests(consensus: &Consensus, first: u64) -> Requests {
     let pools = AckPools::new(&consensus.peers().memory.requests);
     Requests::new(consensus.node_id(), first).within(pools)
-}
-
-/// Waits until the cluster supports this node's role, and lets it find the gateways.
-async fn discover_gateways(consensus: &Consensus, replicas: Vec<Arc<Replica>>, waits: &Waits) {
-    if consensus.is_gateway() {
-        gateways::wait_for_support(&replicas, waits).await;
-    }
-    let directory = Arc::new(GatewayDirectory(replicas));
-    consensus.peers().set_directory(directory);
 }

@@ -19,7 +19,7 @@ use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::{self, TrimReplay, op::Kind};
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{Replay, ReplayPage};
-use roomcast_state::{Event, Feature, Owed, ReplayPoint, Session};
+use roomcast_state::{Event, Owed, ReplayPoint, Session};
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits;
 use serde_json::json;
@@ -83,14 +83,7 @@ impl CatchUp {
             cursor.index += 1;
         }
         let (mut wanted, mut examined) = (0, ReplayPoint::default());
-        let has_trials = self
-            .replica
-            .with_state(|it| it.features().has(Feature::Trials));
-        let mut caution = Caution::new(
-            Arc::clone(&self.socket),
-            self.submissions.clone(),
-            has_trials,
-        );
+        let mut caution = Caution::new(Arc::clone(&self.socket), self.submissions.clone());
         let mut unreadable_since = None;
         loop {
             // A client that never reads waits here. It costs only a cursor and its full outbox.

@@ -28,8 +28,6 @@ const LARGE_ATTEMPTS_MAX: u32 = 1;
 pub(super) struct Caution {
     socket: Arc<LocalSocket>,
     submissions: Weak<Submissions>,
-    /// Whether the group's feature level allows trials.
-    is_enabled: bool,
     has_sent_event: bool,
     /// The payload that was sent after the last round trip. `None` before the first round trip.
     unconfirmed_bytes: Option<usize>,
@@ -37,15 +35,10 @@ pub(super) struct Caution {
 }
 
 impl Caution {
-    pub(super) fn new(
-        socket: Arc<LocalSocket>,
-        submissions: Weak<Submissions>,
-        is_enabled: bool,
-    ) -> Self {
+    pub(super) fn new(socket: Arc<LocalSocket>, submissions: Weak<Submissions>) -> Self {
         Self {
             socket,
             submissions,
-            is_enabled,
             has_sent_event: false,
             unconfirmed_bytes: None,
             trial: None,
@@ -62,9 +55,6 @@ impl Caution {
         (event, at): (&Event, Position),
         shows_sender: bool,
     ) -> Result<Treatment, Interrupted> {
-        if !self.is_enabled {
-            return Ok(Treatment::Send);
-        }
         let failures = self.socket.failures.as_ref();
         let is_suspect = failures.is_some_and(|failures| at < failures.suspect_before);
         let attempts_max = match session.manual || session.subscriber().is_some() {

@@ -63,7 +63,6 @@ pub struct Group {
 }
 
 /// The fields of a [`Group`]. They are behind an [`Opaque`] to keep compile times short.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct GroupParts {
     pub replica: Arc<Replica>,
@@ -131,7 +130,6 @@ impl Group {
     }
 
     /// Charges an operation to its user's share.
-    #[doc(hidden)]
     pub fn charge_operation(&self, user: User, kind: &Kind) -> Permit<User> {
         self.submissions.charge(user, kind)
     }
@@ -255,7 +253,6 @@ impl Group {
     }
 
     /// Like [`Self::query`], within a namespace's share of a thin gateway's queries.
-    #[doc(hidden)]
     pub async fn query_for<Q: Query<Output: 'static> + 'static>(
         &self,
         namespace: &str,
@@ -333,7 +330,6 @@ impl Group {
     /// Like [`Self::submit`]. An operation that names only its socket needs that socket, to stay in
     /// order with the other operations of the namespace. `is_ordered` means that the caller retries
     /// a rejected operation, and that its later operations must not overtake that retry.
-    #[doc(hidden)]
     pub fn submit_for(
         &self,
         socket: Option<&LocalSocket>,
@@ -356,13 +352,11 @@ impl Group {
     }
 
     /// This node's detection of outages.
-    #[doc(hidden)]
     pub fn outages(&self) -> &Arc<Outages> {
         &self.history.consensus.peers().memory.admission.outages
     }
 
     /// Begins the trial of an event that the caller sends to a socket.
-    #[doc(hidden)]
     pub fn begin_trial(
         &self,
         socket: &Arc<LocalSocket>,
@@ -419,7 +413,6 @@ impl Group {
     }
 
     /// Lists the sockets of an identity on this node; `None` if the node is shutting down.
-    #[doc(hidden)]
     pub async fn user_sockets(
         &self,
         namespace: &str,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use roomcast_platform::edge;
 use roomcast_state::queries::{ActiveTopics, Stream, StreamActivity};
 use roomcast_state::thin::LocalState;
-use roomcast_state::{Feature, Fence, FollowCursor};
+use roomcast_state::{Fence, FollowCursor};
 use roomcast_types::limits;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -51,7 +51,6 @@ impl Drop for IdleStream {
 impl Group {
     /// Registers a stream that has read everything up to `cursor`. Returns `None` if the log has
     /// advanced since then, so that the stream must read again.
-    #[doc(hidden)]
     pub fn idle_stream(
         self: &Arc<Self>,
         stream: &Stream,
@@ -100,9 +99,8 @@ impl Group {
         }
     }
 
-    /// Returns `None` if no member responds, or if a member may not know the query.
+    /// Returns `None` if no member responds.
     async fn activity(&self, query: ActiveTopics) -> Option<StreamActivity> {
-        self.features().has(Feature::SharedReads).then_some(())?;
         let namespaces = query.namespaces.clone();
         let (_, mut activity) = self.query(query).await.ok()?;
         self.with_state(|state| {

@@ -6,9 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use roomcast_proto::peer::{AskRequest, AskResponse};
 use roomcast_raft::Consensus;
-use roomcast_raft::peers::Class;
+use roomcast_raft::peers::{Class, root_cause};
 use roomcast_types::ids::NodeId;
-use tonic::{Code, Status};
 
 /// Handles API requests that other nodes forward. Implemented by a higher layer.
 #[async_trait]
@@ -23,9 +22,6 @@ pub enum NodeRequestError {
     /// No node has this id.
     #[error("{}", self.describe(.0))]
     Unknown(NodeId),
-    /// The node's version does not support forwarded API requests.
-    #[error("{}", self.describe(.0))]
-    Unsupported(NodeId),
     /// The node did not respond. A retry may succeed.
     #[error("{}", self.describe(.0))]
     NoResponse(NodeId, String),
@@ -36,9 +32,6 @@ impl NodeRequestError {
     pub fn describe(&self, node: impl std::fmt::Display) -> String {
         match self {
             Self::Unknown(_) => format!("there is no node {node}"),
-            Self::Unsupported(_) => format!(
-                "node {node} runs an earlier version that does not support forwarded API requests"
-            ),
             Self::NoResponse(_, why) => format!("node {node} does not respond: {why}"),
         }
     }
@@ -47,7 +40,7 @@ impl NodeRequestError {
 /// Sends an API request to another node.
 ///
 /// # Errors
-/// If the node is unknown, is too old, or does not respond within `timeout`.
+/// If the node is unknown, or does not respond within `timeout`.
 pub async fn request_node(
     consensus: &Consensus,
     node: NodeId,
@@ -62,17 +55,10 @@ pub async fn request_node(
     let request = AskRequest { header, path, body };
     match tokio::time::timeout(timeout, client.ask(request)).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(request_error(node, &status)),
+        Ok(Err(status)) => Err(NodeRequestError::NoResponse(node, root_cause(&status))),
         Err(_) => Err(NodeRequestError::NoResponse(
             node,
             "the request timed out".to_owned(),
         )),
-    }
-}
-
-fn request_error(node: NodeId, status: &Status) -> NodeRequestError {
-    match status.code() {
-        Code::Unimplemented => NodeRequestError::Unsupported(node),
-        _ => NodeRequestError::NoResponse(node, roomcast_raft::peers::root_cause(status)),
     }
 }

@@ -18,7 +18,6 @@ use roomcast_proto::peer::{FollowEffectsRequest, FollowEffectsResponse, Piece};
 use roomcast_raft::StatusReports;
 use roomcast_raft::peers::EffectsStream;
 use roomcast_state::thin::{Header, Page, Update};
-use roomcast_state::{Feature, thin::LocalState};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::sync::watch;
@@ -35,8 +34,6 @@ const MARK_EVERY: Duration = Duration::from_millis(100);
 const HASTENED_MARK_EVERY: Duration = Duration::from_millis(2);
 /// How long that interval applies.
 const HASTENED_FOR: Duration = Duration::from_millis(250);
-/// The highest feature level of the gateways that do not report their version.
-const LEVEL_WITHOUT_VERSION_MAX: u32 = 9;
 
 type Requests = BoxStream<'static, Result<FollowEffectsRequest, Status>>;
 
@@ -74,19 +71,7 @@ pub(crate) async fn begin(
     let reports = consensus
         .status_reports(group.id, has, first.has_fallback)
         .await?;
-    let features = group.with_state(LocalState::features);
-    // The gateway would count as ready, but serve no client. After this error, it requests the
-    // entries instead, and exits because it cannot apply them.
-    if first.version.is_empty() && features.level() > LEVEL_WITHOUT_VERSION_MAX {
-        return Err(Status::failed_precondition(
-            "the gateway is too old for the feature level",
-        ));
-    }
-    if !features.has(Feature::ThinGateways) {
-        return Err(Status::failed_precondition(
-            "the feature level is too low for thin gateways",
-        ));
-    }
+    group.replica.check_served()?;
     let no_replica = || Status::unavailable("this node has no replica of that log");
     let mut feed = Feed {
         replica: group.replica.whole().ok_or_else(no_replica)?,

@@ -5,16 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use roomcast_raft::peers::{Directory, PeerAddress, Waits};
-use roomcast_state::Feature;
+use roomcast_raft::peers::{Directory, PeerAddress};
 use roomcast_types::ids::NodeId;
 
 use crate::replica::Replica;
-
-/// How often a starting gateway checks whether the cluster supports gateways.
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A directory of the gateways that are registered in any of these replicas.
 #[derive(Debug)]
@@ -38,16 +33,5 @@ impl GatewayDirectory {
             gateways.entry(id).or_insert((address, 0)).1 += connected;
         }
         gateways
-    }
-}
-
-/// Waits until every node runs a version that supports gateways. Before that, the other nodes could
-/// not find this gateway.
-pub(crate) async fn wait_for_support(replicas: &[Arc<Replica>], waits: &Waits) {
-    for replica in replicas {
-        while !replica.with_state(|state| state.features().has(Feature::Gateways)) {
-            waits.set("every node of the cluster to run a version that supports gateways");
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
     }
 }

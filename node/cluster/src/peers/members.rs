@@ -17,8 +17,8 @@ use roomcast_proto::peer::{
 };
 use roomcast_raft::peers::{Class, PeerAddress, root_cause};
 use roomcast_raft::{ChangeError, Consensus, MissingEvents};
+use roomcast_state::GivenNode;
 use roomcast_state::thin::LocalState;
-use roomcast_state::{Feature, GivenNode};
 use roomcast_types::ids::{Entropy, NodeId};
 use roomcast_types::limits::NODE_ID_MAX;
 use tokio::time::{Instant, sleep, timeout};
@@ -200,7 +200,7 @@ impl MembershipChanger {
         removed.map(|()| node).map_err(|error| self.classify(error))
     }
 
-    /// The released [`ChangeError`] also calls a change refused that is merely not committed yet.
+    /// A change that Raft has rejected has an unknown outcome while any change is uncommitted.
     fn classify(&self, error: ChangeError) -> CommandError {
         match error {
             ChangeError::NotLeader { .. } => CommandError::Unavailable(error.to_string()),
@@ -285,10 +285,6 @@ impl MembershipChanger {
         if node_id > NODE_ID_MAX {
             let reason = format!("the node id is too large; expected: at most {NODE_ID_MAX}");
             return Err(CommandError::Refused(reason));
-        }
-        if !group.features().has(Feature::Gateways) {
-            let reason = "membership changes require that all nodes are upgraded to this version";
-            return Err(CommandError::Refused(reason.to_owned()));
         }
         let token = self.entropy.bits64();
         let command = encode(Body::GiveNode(GiveNode { node_id, token }));

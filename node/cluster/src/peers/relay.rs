@@ -18,7 +18,7 @@ use roomcast_platform::memory::Pool;
 use roomcast_proto::peer::{self, Emit, RelayRequest, relay_request::Kind};
 use roomcast_raft::Consensus;
 use roomcast_raft::peers;
-use roomcast_state::{Event, Feature};
+use roomcast_state::Event;
 use roomcast_types::ids::{NodeId, SocketId};
 use roomcast_types::limits;
 use tokio::sync::mpsc;
@@ -138,7 +138,7 @@ impl Relay {
             sender: event.source.sender.clone(),
             user: user.map(|user| user.0),
         };
-        if !emit.volatile || !group.features().has(Feature::ThinGateways) {
+        if !emit.volatile {
             for node in self.consensus.others() {
                 self.send(node, Kind::Emit(emit.clone()), user);
             }

@@ -18,7 +18,6 @@ use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_types::limits;
 use tokio::sync::{Notify, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 
 use super::leadership::Leadership;
 
@@ -135,23 +134,16 @@ async fn request_grant(
     leader: NodeId,
     mut request: GrantRequest,
 ) -> Option<GrantResponse> {
-    let unchecked = GrantResponse {
-        id: 0,
-        bytes: request.bytes_max,
-    };
     if is_planted("leader-ignores-slow-disk") {
-        return Some(unchecked);
+        let bytes = request.bytes_max;
+        return Some(GrantResponse { id: 0, bytes });
     }
     if leader == consensus.node_id() {
         return leadership?.grant(&request).await.ok();
     }
     request.header = Some(consensus.peers().header(leader));
     let mut client = consensus.peers().client(leader, Class::Control)?;
-    match client.grant(request).await {
-        Ok(response) => Some(response.into_inner()),
-        // An earlier version takes every batch.
-        Err(status) => (status.code() == Code::Unimplemented).then_some(unchecked),
-    }
+    Some(client.grant(request).await.ok()?.into_inner())
 }
 
 impl Leader for LeaderLink {

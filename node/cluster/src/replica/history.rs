@@ -20,9 +20,8 @@
 //!   serves all reads that wait for it. Namespaces take turns. If the disk fails or hangs for 5
 //!   seconds, the other members are asked.
 //!
-//! Whole entries are fetched only below feature level 9, or if no single member has the page. Those
-//! fetches are merged like disk reads. A member reserves a page of entries only while it reads it,
-//! so the pool does not cover what it sends to gateways of release 0.2.0.
+//! Whole entries are fetched only if no single member has the page. Those fetches are merged like
+//! disk reads. A member reserves a page of entries only while it reads it.
 
 mod entries;
 mod peers;
@@ -158,6 +157,7 @@ impl History {
 
     /// Like [`Self::reaches`], for the read of a node that can ask another replica.
     pub(crate) async fn reaches_for_peer(&self, index: u64) -> Result<(), Status> {
+        self.replica.check_served()?;
         if self.consensus.has_diverged(self.group) {
             return Err(Status::unavailable("this replica has diverged"));
         }

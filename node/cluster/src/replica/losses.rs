@@ -85,7 +85,6 @@ impl Replica {
     }
 
     /// Describes the recently lost events, in one sentence per room.
-    #[doc(hidden)]
     #[must_use]
     pub fn recent_losses(&self) -> Vec<String> {
         let mut losses = self.losses.lock();

@@ -48,13 +48,12 @@ use roomcast_raft::{
     Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
 };
 use roomcast_state::thin::{LocalState, Page};
-use roomcast_state::{
-    AppliedEntry, Effect, Feature, GroupState, RecentRequests, StateBytes, WindowCuts,
-};
+use roomcast_state::{AppliedEntry, Effect, GroupState, RecentRequests, StateBytes, WindowCuts};
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use roomcast_types::limits;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
+use tonic::Status;
 
 use apply_time::{ApplyTime, BusyTime};
 use copy_memory::{CopyMemory, NoMemory};
@@ -364,6 +363,15 @@ impl Replica {
         self.epoch.load(Ordering::Acquire)
     }
 
+    /// Rejects another node's read before the bootstrap entry, and during a migration.
+    pub(crate) fn check_served(&self) -> Result<(), Status> {
+        let bootstrap = (self.epoch() == 0).then_some("its bootstrap");
+        match self.migration.awaited().or(bootstrap) {
+            Some(step) => Err(Status::unavailable(format!("the group waits for {step}"))),
+            None => Ok(()),
+        }
+    }
+
     /// The offset of a stored event that was read in `epoch`. An event from copies of disks keeps
     /// the offset that it was published with.
     pub fn event_offset(&self, epoch: u64, position: Position) -> Offset {
@@ -522,10 +530,9 @@ impl StateMachine for Replica {
 
     fn following(&self) -> Following {
         let state = self.state.read();
-        let is_supported = state.features().has(Feature::ThinGateways);
         match self.holding {
             _ if state.whole().is_none() => Following::Effects,
-            Holding::ThinGateway(_) if is_supported || self.restores() == 0 => Following::Either,
+            Holding::ThinGateway(_) => Following::Either,
             _ => Following::Entries,
         }
     }
@@ -645,6 +652,31 @@ mod tests {
             }
             assert!(replica.make_room(1000).now_or_never().is_none());
             assert_eq!(applied.recv_many(&mut Vec::new(), 9).await, 3);
+        }
+    }
+
+    #[tokio::test]
+    async fn other_nodes_read_only_a_bootstrapped_state_of_a_served_level() {
+        use roomcast_proto::command::{Founding, command::Body};
+        use roomcast_state::SERVED_LEVEL_MIN;
+
+        for feature_level in [SERVED_LEVEL_MIN - 1, SERVED_LEVEL_MIN] {
+            let replica = Replica::new(0, mpsc::channel(1).0);
+            assert!(replica.check_served().is_err());
+            let founding = Founding {
+                epoch: 7,
+                feature_level,
+                ..Founding::default()
+            };
+            let command = roomcast_proto::command::Command {
+                version: roomcast_state::COMMAND_VERSION,
+                body: Some(Body::Founding(founding)),
+                ..Default::default()
+            };
+            let command = prost::Message::encode_to_vec(&command).into();
+            replica.apply(vec![Committed { index: 1, command }]).await;
+            let is_served = feature_level == SERVED_LEVEL_MIN;
+            assert_eq!(replica.check_served().is_ok(), is_served);
         }
     }
 

@@ -33,7 +33,8 @@ use super::Replica;
 use super::history::History;
 use super::remote::{ReadFailure, SILENCE_MAX, Wait, in_task, shutting_down};
 
-/// How long a replica may be silent during a slow query. Earlier releases send no empty pieces.
+/// How long a replica may be silent during a slow query. Its pieces share the connection for bulk
+/// data with snapshots, and a second attempt would repeat much work.
 const SLOW_SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Runs the queries of one group.

@@ -19,7 +19,7 @@ use crate::settings::SETTINGS;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SettingChange {
     /// The node whose configuration supplied the value. `None` for the bootstrap value, and for a
-    /// change by an older version, which does not record the node.
+    /// stored change that does not name its node.
     pub(crate) node: Option<NodeId>,
     /// Unix milliseconds by the leader's clock.
     pub(crate) at_ms: u64,

@@ -258,7 +258,6 @@ impl LocalSocket {
 
     /// Returns the end of an entry up to which all of the socket's events were put into the outbox.
     /// Unlike [`Self::delivered`], this position never names an event.
-    #[doc(hidden)]
     pub fn delivered_entry_end(&self) -> Position {
         let delivery = &mut *self.delivery.lock();
         let position = match delivery.is_live() {

@@ -2,8 +2,7 @@
 //!
 //! The publisher's node writes the origin and the sender into the publish, so that history and
 //! replay have them after the session has ended. Retention charges these bytes. An event is the
-//! server's only if it is marked as such. An older node that drops the fields can therefore not
-//! turn a client's event into the server's.
+//! server's only if it is marked as such.
 //!
 //! Apply does not read these fields. The fan-out decodes them from the entry only if a recipient
 //! has asked for metadata. Receivers differ in their rooms and in whether they see the sender, and
@@ -11,9 +10,8 @@
 //! share its payload. The permission `sender` is evaluated at delivery, so a replay follows the
 //! current policy.
 //!
-//! `at` is the leader's wall clock, which every release writes into the entry, so it needs no
-//! feature level. For an event that bypasses the Raft log, and for a backend's packet, the
-//! receiver's node reads its own clock.
+//! `at` is the leader's wall clock, which every entry has. For an event that bypasses the Raft log,
+//! and for a backend's packet, the receiver's node reads its own clock.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -100,7 +98,6 @@ impl SenderAccess {
 
 impl LocalSocket {
     /// Sets the rooms in which the policy lets a socket with metadata see senders.
-    #[doc(hidden)]
     pub fn set_sender_rooms(&self, rooms: impl FnOnce() -> SenderRooms) {
         if let Some(access) = &self.meta {
             *access.by_policy.lock() = rooms();
@@ -109,7 +106,6 @@ impl LocalSocket {
     }
 
     /// Must be called before a join with a room token is submitted.
-    #[doc(hidden)]
     pub fn expect_room_grants(&self) {
         if let Some(access) = &self.meta {
             access.has_room_grants.store(true, Ordering::Release);

@@ -70,7 +70,7 @@ impl LocalSocket {
     }
 
     /// Sends `left` for rooms that the policy no longer allows. Its metadata has an offset, because
-    /// released clients would otherwise resume before it, and get it again.
+    /// the client would otherwise resume before it, and get it again.
     pub fn announce_lost_permission(
         self: &Arc<Self>,
         at: Position,
@@ -130,7 +130,7 @@ impl LocalSocket {
         if rooms.is_empty() {
             return;
         }
-        // Released clients recognise `left` only with exactly one argument.
+        // The event has exactly one argument before its metadata.
         let mut meta = notice_meta(ResumeOffset::from(offset(epoch, at)));
         meta["reason"] = "removed".into();
         self.send_removal(at, &json!([name, rooms, meta]), epoch);

@@ -89,8 +89,8 @@ impl LocalSocket {
         failures.is_some_and(|failures| failures.has_strict_parser())
     }
 
-    /// Builds the notice that stands for a skipped event of these rooms. Released clients ignore a
-    /// gap without rooms, so the private room stands for the whole namespace.
+    /// Builds the notice that stands for a skipped event of these rooms. A gap always names its
+    /// rooms, so the private room stands for the whole namespace.
     pub(crate) fn gap_notice(
         &self,
         mut rooms: Vec<Arc<str>>,

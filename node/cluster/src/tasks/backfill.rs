@@ -17,7 +17,6 @@ use futures_util::future::join_all;
 use roomcast_platform::edge;
 use roomcast_proto::command::{self, LoseEvent, op::Kind};
 use roomcast_raft::{Absence, Consensus, StateMachine as _};
-use roomcast_state::Feature;
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits;
 use tokio::sync::oneshot;
@@ -61,10 +60,8 @@ pub(crate) async fn run(local: Arc<LocalGroups>, replicas: Vec<WholeReplica>) {
                         "backfill is incomplete: no other node provided some entries"
                     );
                     let local_group = &local.groups[group as usize];
-                    if local_group.features().has(Feature::LostEvents) {
-                        *absence = local.consensus.absence(group, &holes).await;
-                        drop_lost(local_group, replica, earlier.confirmed_by(absence)).await;
-                    }
+                    *absence = local.consensus.absence(group, &holes).await;
+                    drop_lost(local_group, replica, earlier.confirmed_by(absence)).await;
                     pause = RETRY_AFTER;
                 }
                 Err(error) => {

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_platform::memory::Reservation;
 use roomcast_proto::command::{Acknowledge, op::Kind};
+use roomcast_state::GroupState;
 use roomcast_state::queries::{NamespaceUsage, WholeState};
-use roomcast_state::{Feature, GroupState};
 use roomcast_types::limits;
 use roomcast_types::units::show_mebibytes;
 use tokio::sync::oneshot;
@@ -94,8 +94,7 @@ pub(crate) async fn pin(
 async fn reserve_states(local: &LocalGroups) -> Result<Option<Reservation>, String> {
     let mut state_bytes = 0;
     for group in &local.groups {
-        // Members below this level cannot report their memory.
-        if group.replica.whole().is_none() && group.features().has(Feature::Fences) {
+        if group.replica.whole().is_none() {
             let usage = group.query(NamespaceUsage).await;
             let (_, usage) = usage.map_err(|error| error.to_string())?;
             state_bytes += usage.iter().map(|(_, bytes, _)| bytes).sum::<u64>();

@@ -6,7 +6,6 @@ use super::Consensus;
 
 impl Consensus {
     /// Describes each damaged file that has not been replaced yet.
-    #[doc(hidden)]
     #[must_use]
     pub fn damaged_files(&self) -> Vec<String> {
         let Some(state) = self.member_state() else {
@@ -26,7 +25,6 @@ impl Consensus {
     ///
     /// # Errors
     /// A disk operation failed.
-    #[doc(hidden)]
     pub async fn begin_repair(&self) -> io::Result<Vec<u64>> {
         let Some(state) = self.member_state() else {
             return Ok(Vec::new());
@@ -49,7 +47,6 @@ impl Consensus {
 
     /// Whether a damaged file has left the log since the last call. Its damaged entries then need
     /// a backfill.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_repaired(&self) -> bool {
         self.member_state().is_some_and(|it| it.wal.take_replaced())

@@ -73,7 +73,6 @@ impl Consensus {
     ///
     /// # Errors
     /// See [`ChangeError`].
-    #[doc(hidden)]
     pub async fn add_learner(&self, node: PeerAddress) -> Result<(), ChangeError> {
         let state = self.member_state().ok_or_else(not_leader)?;
         if !state.local.peers.tls.has_secret() {
@@ -109,7 +108,6 @@ impl Consensus {
     }
 
     /// Asks which member runs at an address now.
-    #[doc(hidden)]
     pub async fn member_at(&self, address: &str) -> Option<NodeId> {
         let local = &self.member_state()?.local;
         let mut members = local.other_members();
@@ -119,7 +117,6 @@ impl Consensus {
     }
 
     /// Whether this node leads group 0, and a learner that stays has not stored any of its entries.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_empty_learner(&self, node: NodeId) -> bool {
         self.member_state().is_some_and(|state| {
@@ -222,7 +219,6 @@ impl Consensus {
 
     /// Waits until every entry that this node has received is on its disk. Returns `false` if the
     /// log is closed, or if this node has no log.
-    #[doc(hidden)]
     pub async fn store_received_entries(&self) -> bool {
         match self.member_state() {
             Some(state) => state.wal.drained().await.is_ok(),

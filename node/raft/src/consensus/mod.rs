@@ -103,39 +103,12 @@ impl Consensus {
     /// members; drop the future to cancel. `machine` creates the state machine of each group. The
     /// number of groups comes from the cluster, not from the configuration.
     ///
-    /// # Errors
-    /// See [`StartError`].
-    pub async fn start(
-        config: Config,
-        listener: TcpListener,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send,
-        handler: Arc<dyn PeerHandler>,
-    ) -> Result<Self, StartError> {
-        Self::start_seen(config, Outside::default(), listener, machine, handler).await
-    }
-
-    /// Like [`Self::start`], with advertised addresses, peer TLS and progress reports.
+    /// Boxed and not generic, so that the callers' crates do not compile openraft again.
     ///
     /// # Errors
     /// See [`StartError`].
-    pub async fn start_seen(
-        config: Config,
-        outside: Outside,
-        listener: TcpListener,
-        machine: impl Fn(GroupId) -> Arc<dyn StateMachine> + Send,
-        handler: Arc<dyn PeerHandler>,
-    ) -> Result<Self, StartError> {
-        // The lock only makes the function `Sync`.
-        let machine = Mutex::new(machine);
-        let (machine, memory) = (|id| machine.lock()(id), Memory::of_machine());
-        Self::start_within(memory, config, outside, listener, &machine, handler).await
-    }
-
-    /// Like [`Self::start_seen`], with a memory limit. Boxed and not generic, so that the callers'
-    /// crates do not compile openraft again.
-    #[doc(hidden)]
     #[inline(never)]
-    pub fn start_within<'a>(
+    pub fn start<'a>(
         memory: Arc<Memory>,
         config: Config,
         outside: Outside,
@@ -355,7 +328,6 @@ impl Consensus {
 
     /// Reports that a task waits for a group's next entries. A thin gateway then learns of them
     /// promptly for a while, even if they do not concern it.
-    #[doc(hidden)]
     pub fn hasten(&self, group: GroupId) {
         if let Role::Gateway(gateway) = &*self.role {
             gateway.group(group).hasten();
@@ -363,7 +335,6 @@ impl Consensus {
     }
 
     /// Whether this node is a gateway that holds only its own part of a group's state.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_thin(&self, group: GroupId) -> bool {
         match &*self.role {
@@ -386,7 +357,6 @@ impl Consensus {
 
     /// Like [`Self::propose`] for one or more commands, which become consecutive entries and share
     /// one sync on each member. Returns the last entry's index.
-    #[doc(hidden)]
     pub async fn append(&self, group: GroupId, commands: Vec<Bytes>) -> Result<u64, ProposeError> {
         match self.group(group) {
             Some(group) => group.propose(commands).await,
@@ -420,7 +390,6 @@ impl Consensus {
     }
 
     /// Returns the total size of the newest snapshots of all groups.
-    #[doc(hidden)]
     #[must_use]
     pub fn snapshot_bytes(&self) -> u64 {
         let groups = (0..self.group_count()).filter_map(|group| self.group(group));
@@ -458,7 +427,6 @@ impl Consensus {
     ///
     /// # Errors
     /// A disk operation failed.
-    #[doc(hidden)]
     pub async fn begin_erasure(&self) -> io::Result<Vec<u64>> {
         let Some(state) = self.member_state() else {
             return Ok(Vec::new());
@@ -483,7 +451,6 @@ impl Consensus {
     }
 
     /// Changes the memory for the recent entries of all groups. A cache shrinks at its next entry.
-    #[doc(hidden)]
     pub fn set_log_cache_bytes(&self, bytes: usize) {
         match &*self.role {
             Role::Member(state) => state.wal.set_cache_bytes(bytes),
@@ -583,7 +550,6 @@ impl Consensus {
 
     /// Whether a quorum has recently responded to this node as a group's leader. Unlike the status,
     /// this is already correct directly after a pause of the process.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_quorum(&self, group: GroupId) -> bool {
         self.group(group).is_some_and(|group| group.has_quorum())
@@ -615,7 +581,6 @@ impl Consensus {
     }
 
     /// Whether this node's state of a group is known to differ from that of the other nodes.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_diverged(&self, group: GroupId) -> bool {
         let state = self.member_state();
@@ -629,7 +594,6 @@ impl Consensus {
     }
 
     /// Waits while the queue for this node's disk is full.
-    #[doc(hidden)]
     pub async fn disk_queue_room(&self) {
         if let Some(state) = self.member_state() {
             state.wal.room(self.peers().memory.log_queue_bytes()).await;
@@ -637,7 +601,6 @@ impl Consensus {
     }
 
     /// Like [`Self::disk_queue_room`], but the wait is shorter for fewer bytes.
-    #[doc(hidden)]
     pub async fn disk_queue_room_for(&self, bytes: usize) {
         if let Some(state) = self.member_state() {
             let bytes_max = self.peers().memory.log_queue_bytes();
@@ -646,7 +609,6 @@ impl Consensus {
     }
 
     /// The age of the oldest write that this node's disk has not finished.
-    #[doc(hidden)]
     #[must_use]
     pub fn disk_lag(&self) -> std::time::Duration {
         self.member_state()
@@ -655,7 +617,6 @@ impl Consensus {
     }
 
     /// Whether entries arrive faster than this node's disk writes them.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_disk_queue_full(&self) -> bool {
         let bytes_max = self.peers().memory.log_queue_bytes();
@@ -720,7 +681,6 @@ impl Consensus {
     }
 
     /// The instants of this node's heartbeats, at which its other periodic work should run too.
-    #[doc(hidden)]
     #[must_use]
     pub fn cadence(&self) -> roomcast_platform::cadence::Cadence {
         self.peers().cadence
@@ -728,7 +688,6 @@ impl Consensus {
 
     /// The epoch that a group's latest rollback requires. The log may already have it.
     #[must_use]
-    #[doc(hidden)]
     pub fn required_epoch(&self, group: GroupId) -> Option<NewEpoch> {
         self.member_state()?.local.generations.required_epoch(group)
     }
@@ -738,7 +697,6 @@ impl Consensus {
     /// # Errors
     /// If this node is a gateway, or does not reach that entry in time. With `has_fallback`, also
     /// if its disk lags.
-    #[doc(hidden)]
     pub async fn status_reports(
         &self,
         group: GroupId,
@@ -751,14 +709,12 @@ impl Consensus {
     }
 
     /// A token that is cancelled when this member stops, or `None` on a gateway.
-    #[doc(hidden)]
     #[must_use]
     pub fn stopped(&self) -> Option<CancellationToken> {
         Some(self.member_state()?.port.stop.child_token())
     }
 
     /// The tracker for writes to the data directory, or `None` on a gateway.
-    #[doc(hidden)]
     #[must_use]
     pub fn directory_writes(&self) -> Option<&DirectoryWrites> {
         Some(&self.member_state()?.local.writes)
@@ -766,7 +722,6 @@ impl Consensus {
 
     /// The JSON files of the data directory, or `None` on a gateway. Write them within
     /// [`Self::directory_writes`].
-    #[doc(hidden)]
     #[must_use]
     pub fn small_files(&self) -> Option<SmallFiles> {
         Some(self.member_state()?.local.files.clone())

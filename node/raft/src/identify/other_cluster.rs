@@ -63,11 +63,11 @@ pub(super) fn on_request(local: &LocalNode, request: &pb::IdentifyRequest) {
     }
 }
 
-/// A response counts if the responder advertises the address. Version 0.1 advertises none.
+/// A response counts if the responder advertises the address.
 pub(super) fn on_response(local: &LocalNode, dialed: &str, response: &pb::IdentifyResponse) {
-    let advertised = &response.addresses;
-    if advertised.is_empty() || advertised.iter().any(|address| address == dialed) {
-        let cluster = &response.cluster.clone().unwrap_or_default();
+    if let Some(cluster) = &response.cluster
+        && response.addresses.iter().any(|address| address == dialed)
+    {
         let mut members = response.members.values();
         let claims = members.any(|address| local.advertised.contains(address));
         let side = Side { cluster, claims };

@@ -1,8 +1,8 @@
 //! Decides which appends on a stream are acknowledged, and when an acknowledgement is overdue.
 //!
 //! In a quiet group, every second append only announces a commit, and its response would repeat the
-//! previous one. A follower omits such responses if its leader allows that. Earlier versions send
-//! them all, so a leader tracks the acknowledged log id and does not count responses.
+//! previous one. A follower omits such responses on a stream of entries, so a leader tracks the
+//! acknowledged log id and does not count responses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -213,7 +213,7 @@ mod tests {
         pending.sent(&append(5, 7));
         assert!(!pending.is_late(), "the idle time does not count");
         pending.sent(&append(7, 7));
-        // An earlier version also acknowledges the commit that precedes them.
+        // A response to an earlier append does not count for them.
         pending.acknowledged(Some(log_id(1, 5)));
         assert!(gives_up(&pending).await, "entries");
         pending.acknowledged(Some(log_id(1, 7)));

@@ -133,15 +133,14 @@ impl Heartbeats {
 /// On a follower, adds the state of its disk to a response. A slow disk thus costs the leader no
 /// quorum, and the leader still does not transfer a group to it.
 ///
-/// A response waits for the disk only if the log is stalled, or if the leader runs a version that
-/// does not read the report. The leader then treats this node as silent.
+/// A response waits for the disk only if the log is stalled. The leader then treats this node as
+/// silent.
 pub(crate) fn report_disk(
     mut response: pb::AppendResponse,
     log: &LogStore,
     wal: &Wal,
-    is_read: bool,
 ) -> impl Future<Output = pb::AppendResponse> + use<> {
-    let waits = !is_read || wal.is_stalled() || is_planted("leader-ignores-slow-disk");
+    let waits = wal.is_stalled() || is_planted("leader-ignores-slow-disk");
     let flushed = (waits && is_success(&response)).then(|| log.flushed());
     response.disk_lags = wal.lags();
     async move {

@@ -95,7 +95,6 @@ impl StoppedNode {
     }
 
     /// Whether the end of the log is unknown, as in an interrupted copy.
-    #[doc(hidden)]
     pub fn has_unknown_end(&self) -> bool {
         !roomcast_wal::has_sync_marker(&log_dir(&self.dir))
     }

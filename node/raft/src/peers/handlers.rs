@@ -118,23 +118,13 @@ pub trait PeerHandler: Send + Sync + 'static {
         request: pb::RenewRequest,
     ) -> Result<pb::RenewResponse, Status>;
     /// Handles a request to join from a node that has no ID yet. The caller is not verified.
-    async fn on_admit(&self, request: pb::AdmitRequest) -> Result<pb::AdmitResponse, Status> {
-        let _: pb::AdmitRequest = request;
-        Err(Status::unimplemented(
-            "this node does not handle join requests",
-        ))
-    }
+    async fn on_admit(&self, request: pb::AdmitRequest) -> Result<pb::AdmitResponse, Status>;
     /// Handles a member's request to change the cluster membership.
     async fn on_change_members(
         &self,
         from: NodeId,
         request: pb::ChangeMembersRequest,
-    ) -> Result<pb::ChangeMembersResponse, Status> {
-        let _: (NodeId, pb::ChangeMembersRequest) = (from, request);
-        Err(Status::unimplemented(
-            "this node does not handle membership changes",
-        ))
-    }
+    ) -> Result<pb::ChangeMembersResponse, Status>;
     /// Receives a node's messages that bypass the Raft log. Returns when the stream ends.
     async fn on_relay(
         &self,
@@ -147,12 +137,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         &self,
         from: NodeId,
         request: pb::ForwardRequest,
-    ) -> Result<pb::ForwardResponse, Status> {
-        let _: (NodeId, pb::ForwardRequest) = (from, request);
-        Err(Status::unimplemented(
-            "this node does not handle forwarded requests",
-        ))
-    }
+    ) -> Result<pb::ForwardResponse, Status>;
     /// Upgrades a session on this node to a WebSocket that arrived at another node. The stream
     /// excludes the first message, which carried the header and `sid`.
     async fn on_upgrade(
@@ -160,22 +145,14 @@ pub trait PeerHandler: Send + Sync + 'static {
         from: NodeId,
         sid: String,
         steps: BoxStream<'static, Result<pb::UpgradeRequest, Status>>,
-    ) -> Result<UpgradeStream, Status> {
-        let _ = (from, sid, steps);
-        Err(Status::unimplemented(
-            "this node does not handle forwarded upgrades",
-        ))
-    }
+    ) -> Result<UpgradeStream, Status>;
     /// Streams the list of this node's backends to another node. The request stream includes the
     /// first message, which carried the header.
     async fn on_backends(
         &self,
         from: NodeId,
         seen: BoxStream<'static, Result<pb::BackendsSeen, Status>>,
-    ) -> Result<BackendsStream, Status> {
-        let _ = (from, seen);
-        Err(Status::unimplemented("this node does not serve backends"))
-    }
+    ) -> Result<BackendsStream, Status>;
     /// Passes another node's calls to a backend on this node. The stream excludes the first
     /// message, which carried the header and `backend_id`.
     async fn on_serve_backend(
@@ -183,62 +160,31 @@ pub trait PeerHandler: Send + Sync + 'static {
         from: NodeId,
         backend_id: String,
         steps: BoxStream<'static, Result<pb::BackendRequest, Status>>,
-    ) -> Result<BackendStream, Status> {
-        let _ = (from, backend_id, steps);
-        Err(Status::unimplemented("this node does not serve backends"))
-    }
+    ) -> Result<BackendStream, Status>;
     /// Streams a group's effects to a thin gateway. `rest` has the messages after the first.
     async fn on_follow_effects(
         &self,
         from: NodeId,
         first: pb::FollowEffectsRequest,
         rest: BoxStream<'static, Result<pb::FollowEffectsRequest, Status>>,
-    ) -> Result<EffectsStream, Status> {
-        let _ = (from, first, rest);
-        Err(no_thin_gateways())
-    }
+    ) -> Result<EffectsStream, Status>;
     /// Reads a group's state for a thin gateway.
-    async fn on_query(&self, request: pb::QueryRequest) -> Result<PieceStream, Status> {
-        let _: pb::QueryRequest = request;
-        Err(no_thin_gateways())
-    }
+    async fn on_query(&self, request: pb::QueryRequest) -> Result<PieceStream, Status>;
     /// Reads a page of events for another node. `rest` ends when that node has the page.
-    #[doc(hidden)]
     async fn on_read_events(
         &self,
         from: NodeId,
         request: pb::ReadEventsRequest,
         rest: BoxStream<'static, Result<pb::ReadEventsRequest, Status>>,
-    ) -> Result<PieceStream, Status> {
-        let _ = (from, request, rest);
-        Err(Status::unimplemented("this node does not serve events"))
-    }
+    ) -> Result<PieceStream, Status>;
     /// Waits until a group that this node leads can take a large batch.
-    #[doc(hidden)]
-    async fn on_grant(&self, request: pb::GrantRequest) -> Result<pb::GrantResponse, Status> {
-        let _: pb::GrantRequest = request;
-        Err(Status::unimplemented("this node gives no grants"))
-    }
+    async fn on_grant(&self, request: pb::GrantRequest) -> Result<pb::GrantResponse, Status>;
     /// Handles a query about this node that arrived at another node's API port.
     async fn on_ask(
         &self,
         from: NodeId,
         request: pb::AskRequest,
-    ) -> Result<pb::AskResponse, Status> {
-        let _: (NodeId, pb::AskRequest) = (from, request);
-        Err(Status::unimplemented(
-            "this node does not handle diagnostic queries",
-        ))
-    }
+    ) -> Result<pb::AskResponse, Status>;
     /// Reports the memory that the replicated state needs. The caller is not a node.
-    #[doc(hidden)]
-    async fn on_measure_state(&self) -> Result<pb::MeasureStateResponse, Status> {
-        Err(Status::unimplemented(
-            "this node does not measure its state",
-        ))
-    }
-}
-
-fn no_thin_gateways() -> Status {
-    Status::unimplemented("this node does not serve thin gateways")
+    async fn on_measure_state(&self) -> Result<pb::MeasureStateResponse, Status>;
 }

@@ -100,7 +100,6 @@ pub struct Peers {
     /// The rate limit for sending snapshots and history.
     pub bulk: Bandwidth,
     /// This node's memory.
-    #[doc(hidden)]
     pub memory: Arc<Memory>,
     /// The TLS configuration for peer connections.
     pub(crate) tls: MemberTls,

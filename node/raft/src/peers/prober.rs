@@ -16,7 +16,6 @@ use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::contacts::{FILE_NAME, root_cause};
@@ -28,14 +27,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The interval between log lines about an unreachable node.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A successful response to a probe.
-enum ProbeResponse {
-    /// The intended node responded; it has checked the request header.
-    Verified,
-    /// An older version responded. It does not implement the probe, so its ID is unverified.
-    Unverified,
-}
 
 /// The background task that probes the other members.
 pub(crate) struct Prober<Members> {
@@ -93,7 +84,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
         let client = self.peers.client(node, Class::Control);
         let started = Instant::now();
         let failure = match self.send_probe(node, client).await {
-            Ok(_) => {
+            Ok(()) => {
                 contacts.record_round_trip(node, started.elapsed());
                 contacts.record_probe(node, None);
                 return false;
@@ -108,7 +99,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
                 continue;
             }
             let client = connect_lazily(&candidate, &self.peers.tls).map(peer_client);
-            if let Ok(ProbeResponse::Verified) = self.send_probe(node, client).await {
+            if self.send_probe(node, client).await.is_ok() {
                 tracing::info!(
                     node,
                     before,
@@ -126,12 +117,12 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
         false
     }
 
-    /// Sends one probe. The error is a human-readable reason.
+    /// Sends one probe, whose header the receiver checks. The error is a human-readable reason.
     async fn send_probe(
         &self,
         node: NodeId,
         client: Option<PeerClient<Channel>>,
-    ) -> Result<ProbeResponse, String> {
+    ) -> Result<(), String> {
         let mut client = client.ok_or("the address is missing or invalid")?;
         let request = pb::ContactRequest {
             header: Some(self.peers.header(node)),
@@ -147,9 +138,8 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
                 for (other, address) in addresses {
                     contacts.record_hint(other, address);
                 }
-                Ok(ProbeResponse::Verified)
+                Ok(())
             }
-            Err(status) if status.code() == Code::Unimplemented => Ok(ProbeResponse::Unverified),
             Err(status) => Err(root_cause(&status)),
         }
     }

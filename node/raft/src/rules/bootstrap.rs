@@ -213,7 +213,8 @@ fn join<'a>(me: Candidate<'_>, members: Vec<RespondingMember<'a>>) -> Step<'a> {
     }
 }
 
-/// Version 0.1 has no tokens and no creation time: there the founder's id has to do.
+/// A cluster that version 0.1 created has stored no tokens and no creation time, so the founder's
+/// ID decides there.
 fn was_bootstrapped_with(member: &pb::IdentifyResponse, token: u64) -> bool {
     match member.cluster.as_ref().filter(|it| it.created_ms > 0) {
         Some(cluster) => cluster.founder_tokens.contains(&token),

@@ -104,12 +104,7 @@ pub(crate) fn needs(
     let witnesses = witnesses(disk, responses);
     let of_group = |group: usize| {
         let newest = newest(group, disk, &witnesses);
-        let mut configs = configs(newest);
-        // Version 0.1 reports no membership. If it is unknown here, it may have a vote by now.
-        let unlisted = witnesses
-            .iter()
-            .filter(|(id, response)| response.cluster.is_none() && !lists(newest, **id));
-        configs.extend(unlisted.map(|(id, _)| BTreeSet::from([*id])));
+        let configs = configs(newest);
         if configs.is_empty() {
             return Err("a member to report the current membership".to_owned());
         }
@@ -304,7 +299,6 @@ pub(crate) fn was_removed(disk: DiskState<'_>, responses: &[PeerResponse]) -> bo
         .filter(|response| response.was_removed)
         .any(|leader| {
             let at = leader.log_ends.first().and_then(membership_at);
-            // Version 0.1 reports no membership.
-            leader.cluster.is_none() || at > last_listed
+            at > last_listed
         })
 }

@@ -231,8 +231,8 @@ impl Generations {
             .collect();
     }
 
-    /// Processes the generations in a request. `lives.known` of version 0.1 names no node, and is
-    /// ignored: it may be about an earlier node at this address.
+    /// Processes the generations in a request. The sender does not know which node is at this
+    /// address, so this node's generation is in `known_lives`.
     pub(crate) fn on_request(&self, own: NodeId, request: &pb::IdentifyRequest) {
         let mut known = request.known_lives.get(&own);
         if is_planted("generation-of-previous-node") {
@@ -246,7 +246,7 @@ impl Generations {
     }
 
     /// Processes the generations that a peer has sent. Returns false if the peer runs on an old
-    /// disk. An earlier version sends none, which proves nothing.
+    /// disk. A message without generations proves nothing.
     pub(crate) fn observe(&self, from: NodeId, received: Option<&pb::Lives>) -> bool {
         let Some(received) = received else {
             return true;
@@ -495,7 +495,7 @@ mod tests {
             !one.observe(2, Some(&restarted.for_peer(1))),
             "the other way round"
         );
-        assert!(one.observe(2, None), "an earlier version says nothing");
+        assert!(one.observe(2, None), "no generations prove nothing");
     }
 
     #[test]

@@ -141,7 +141,7 @@ impl RaftHandler for LocalNode {
         let heard = group.heard.clone();
         let term = first.vote.map_or(0, |vote| vote.term);
         // Only a stream of entries allows the follower to omit responses.
-        let (has_entries, reads_lag) = (first.only_news, first.reads_disk_lag);
+        let has_entries = first.only_news;
         let mut last_ack = has_entries.then(LastAck::default);
         let requests = stream::once(async { Ok(first) }).chain(rest);
         let requests = paced(requests, group.wal.clone(), peers.memory.log_queue_bytes());
@@ -170,9 +170,7 @@ impl RaftHandler for LocalNode {
         Ok(match has_entries {
             true => responses,
             false => {
-                let report = move |response| {
-                    report_disk(response, &group.log, &group.wal, reads_lag).map(Ok)
-                };
+                let report = move |response| report_disk(response, &group.log, &group.wal).map(Ok);
                 responses
                     .map_ok(report)
                     .try_buffered(UNANSWERED_MAX)
@@ -195,7 +193,7 @@ impl RaftHandler for LocalNode {
             promises::entries(group.id, term, last);
             group.heard.now();
         }
-        Ok(report_disk(outcome_to_wire(outcome), &group.log, &group.wal, true).await)
+        Ok(report_disk(outcome_to_wire(outcome), &group.log, &group.wal).await)
     }
 
     async fn on_vote(

@@ -6,9 +6,11 @@
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
 use roomcast_platform::files::SmallFiles;
+use roomcast_proto::peer as pb;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_types::fuzz::{self, Mutator};
 use tokio::runtime::Runtime;
+use tonic::Status;
 use tonic::transport::Channel;
 use xxhash_rust::xxh3::xxh3_64;
 

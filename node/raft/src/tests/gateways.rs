@@ -37,7 +37,8 @@ async fn gateway_at(
         state
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let started = Consensus::start_seen(config, outside, listener, machine, Arc::new(Echo));
+    let memory = roomcast_platform::memory::Memory::of_machine();
+    let started = Consensus::start(memory, config, outside, listener, &machine, Arc::new(Echo));
     let consensus = started.await.unwrap();
     let first = Arc::clone(&states.lock()[0]);
     (consensus, first)

@@ -5,6 +5,7 @@ mod bootstrap;
 mod cluster;
 mod contacts;
 pub(crate) mod disks;
+mod echo;
 pub(crate) mod fuzz;
 pub(crate) mod gateways;
 mod install;
@@ -29,16 +30,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
-use roomcast_proto::peer as pb;
 use roomcast_testkit::wait::until;
 use roomcast_types::ids::{GroupId, NodeId};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
-use tonic::Status;
 
+use self::echo::Echo;
 use super::*;
 
 /// The timeout for every wait; far longer than any of them takes.
@@ -125,46 +124,6 @@ impl FrozenState for Frozen {
             bytes.put_slice(command);
         }
         bytes.freeze()
-    }
-}
-
-/// A peer handler that responds only to lease renewals.
-pub(super) struct Echo;
-
-#[async_trait]
-impl PeerHandler for Echo {
-    async fn on_propose(
-        &self,
-        _from: NodeId,
-        _group: GroupId,
-        _proposals: BoxStream<'static, Result<pb::ProposeRequest, Status>>,
-    ) -> Result<ProposeStream, Status> {
-        Err(Status::unimplemented("not here"))
-    }
-
-    async fn on_renew(
-        &self,
-        from: NodeId,
-        request: pb::RenewRequest,
-    ) -> Result<pb::RenewResponse, Status> {
-        let lease = pb::Lease {
-            group: 0,
-            incarnation: from,
-            applied: 0,
-        };
-        let renewed = request.leases.into_iter().chain([lease]).collect();
-        Ok(pb::RenewResponse {
-            renewed,
-            ..pb::RenewResponse::default()
-        })
-    }
-
-    async fn on_relay(
-        &self,
-        _from: NodeId,
-        _requests: BoxStream<'static, Result<pb::RelayRequest, Status>>,
-    ) -> Result<pb::RelayResponse, Status> {
-        Err(Status::unimplemented("not here"))
     }
 }
 
@@ -288,7 +247,8 @@ pub(super) async fn start(
         state
     };
     let echo = Arc::new(Echo);
-    let consensus = Consensus::start_seen(config, outside, listener, machine, echo).await?;
+    let memory = roomcast_platform::memory::Memory::of_machine();
+    let consensus = Consensus::start(memory, config, outside, listener, &machine, echo).await?;
     let states = states.lock().clone();
     Ok(Node {
         consensus,

@@ -59,9 +59,7 @@ impl Forwarding for NodeHandle {
             limits::ASK_NODE_TIMEOUT,
         );
         response.await.map(Some).map_err(|error| match error {
-            NodeRequestError::Unknown(_) | NodeRequestError::Unsupported(_) => {
-                AdminError::Invalid(error.to_string()).into()
-            }
+            NodeRequestError::Unknown(_) => AdminError::Invalid(error.to_string()).into(),
             NodeRequestError::NoResponse(..) if is_write => {
                 HttpError::unknown_outcome(error.to_string())
             }

@@ -41,7 +41,6 @@ pub(super) struct Inboxes {
 
 #[derive(Debug)]
 struct Inbox {
-    bucket: u64,
     /// The copy is exact at this position. `None` means that all members must be read.
     copy_at: Option<Position>,
     /// Some changes up to this position are not in `changes`.
@@ -121,13 +120,11 @@ impl Inboxes {
     ) -> (u64, Arc<Notify>) {
         let (id, signal) = (self.next_id, Arc::new(Notify::new()));
         self.next_id += 1;
-        let buckets = WatchedRooms::buckets(namespace, room);
-        for bucket in buckets {
+        for bucket in WatchedRooms::buckets(namespace, room) {
             *self.buckets.entry(bucket).or_default() += 1;
             self.watched.set(bucket, true);
         }
         let inbox = Inbox {
-            bucket: buckets[1],
             copy_at: None,
             unknown_through: self.through,
             changes: BTreeMap::new(),
@@ -265,13 +262,6 @@ impl Inboxes {
             let inbox = self.by_id.get_mut(id).expect("a listed inbox exists");
             inbox.invalidate(read);
         }
-    }
-
-    /// `buckets` must be sorted.
-    pub(super) fn invalidate_buckets(&mut self, read: RoundResult, buckets: &[u64]) {
-        let inboxes = self.inboxes_from(0, read);
-        let changed = inboxes.filter(|inbox| buckets.binary_search(&inbox.bucket).is_ok());
-        changed.for_each(|inbox| inbox.invalidate(read));
     }
 
     /// Makes every watch read all members.

@@ -63,7 +63,6 @@ pub struct RoomWatch {
 
 impl Group {
     /// Starts to watch a room. Changes and pages that wait for the caller are charged to `memory`.
-    #[doc(hidden)]
     pub fn watch_room(
         self: &Arc<Self>,
         namespace: Arc<str>,
@@ -97,7 +96,6 @@ impl Group {
     }
 
     /// The memory of a copy of so many members. A replica shares their contents with its state.
-    #[doc(hidden)]
     #[must_use]
     pub fn roster_bytes(&self, count: usize, content_bytes: usize) -> usize {
         let is_thin = self.history.consensus.is_thin(self.id);

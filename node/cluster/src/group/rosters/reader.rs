@@ -4,12 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_platform::metrics;
-use roomcast_state::Feature;
-use roomcast_state::queries::{
-    ChangedRooms, NamespaceChanges, RosterChanges, RosterMember, WatchedRooms,
-};
+use roomcast_state::queries::{NamespaceChanges, RosterChanges, RosterMember, WatchedRooms};
 use roomcast_state::thin::LocalState;
-use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
@@ -20,15 +16,6 @@ use crate::replica::remote::ReadFailure;
 
 /// The pause after a read, even if a refresh waits. It limits a gateway to 40 calls per second.
 const READ_PAUSE: Duration = Duration::from_millis(25);
-
-/// The result of a read.
-enum Found {
-    /// Any room may have changed, and the lifecycle records do not tell how.
-    Gap,
-    /// The sorted buckets of the changed rooms.
-    Buckets(Vec<u64>),
-    Changes(Vec<NamespaceChanges>),
-}
 
 impl Group {
     /// Runs for as long as a room is watched.
@@ -64,16 +51,23 @@ impl Group {
     }
 
     async fn read_round(&self, round: Round, watched: WatchedRooms) -> Result<(), ReadFailure> {
-        let (through, found) = self.find_changes(round.from, watched).await?;
+        metrics::presence_reads("group").increment(1);
+        let query = RosterChanges {
+            after: round.from,
+            watched,
+            steps_max: limits::PRESENCE_READ_STEPS_MAX,
+            bytes_max: limits::PRESENCE_READ_BYTES_MAX,
+        };
+        let (through, changes) = self.query(query).await?;
         // A shorter log is replacing this one.
         if through < round.from {
             return Err(ReadFailure::Unavailable);
         }
         let read = RoundResult { round, through };
-        match found {
-            Found::Gap => self.inboxes().reload_all(read),
-            Found::Buckets(buckets) => self.inboxes().invalidate_buckets(read, &buckets),
-            Found::Changes(namespaces) => {
+        match changes {
+            // Any room may have changed, and the lifecycle records do not tell how.
+            None => self.inboxes().reload_all(read),
+            Some(namespaces) => {
                 for changes in namespaces {
                     self.distribute(read, changes).await;
                 }
@@ -83,29 +77,6 @@ impl Group {
             true => Ok(()),
             false => Err(ReadFailure::Unavailable),
         }
-    }
-
-    async fn find_changes(
-        &self,
-        after: Position,
-        watched: WatchedRooms,
-    ) -> Result<(Position, Found), ReadFailure> {
-        metrics::presence_reads("group").increment(1);
-        let is_supported = |state: &LocalState| {
-            state.whole().is_some() || state.features().has(Feature::SharedReads)
-        };
-        if !self.with_state(is_supported) {
-            let (through, buckets) = self.query(ChangedRooms { after }).await?;
-            return Ok((through, buckets.map_or(Found::Gap, Found::Buckets)));
-        }
-        let query = RosterChanges {
-            after,
-            watched,
-            steps_max: limits::PRESENCE_READ_STEPS_MAX,
-            bytes_max: limits::PRESENCE_READ_BYTES_MAX,
-        };
-        let (through, changes) = self.query(query).await?;
-        Ok((through, changes.map_or(Found::Gap, Found::Changes)))
     }
 
     /// Passes a namespace's changes to its watches. Other tasks can run between two rooms.

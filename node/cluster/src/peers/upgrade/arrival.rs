@@ -26,8 +26,6 @@ use super::{from_wire, read_outcome, run_tunnel, send_bytes, write_bytes};
 struct Upgrade {
     steps: mpsc::Sender<UpgradeRequest>,
     responses: Streaming<UpgradeResponse>,
-    /// False for an owner of version 0.1.0.
-    supports_compression: bool,
     compression: Option<WebSocketCompression>,
     /// Counts towards the limit of forwarded requests in flight.
     _permit: OwnedSemaphorePermit,
@@ -65,7 +63,6 @@ pub(crate) async fn begin(
         }
         Err(_) => return Err(RequestError::Unknown),
     };
-    let supports_compression = begun.as_ref().is_some_and(|it| it.supports_compression);
     match begun.and_then(|response| response.step) {
         Some(upgrade_response::Step::Begun(outcome)) => {
             read_outcome(outcome.try_into().unwrap_or_default())?;
@@ -75,7 +72,6 @@ pub(crate) async fn begin(
     Ok(Box::new(Upgrade {
         steps,
         responses,
-        supports_compression,
         compression: None,
         _permit: permit,
     }))
@@ -96,11 +92,11 @@ impl Upgrade {
 #[async_trait]
 impl RemoteSession for Upgrade {
     fn use_compression(&mut self, deflate: Deflate) -> bool {
-        self.compression = self.supports_compression.then_some(WebSocketCompression {
+        self.compression = Some(WebSocketCompression {
             bytes_min: deflate.bytes_min,
             small_window: deflate.small_window,
         });
-        self.supports_compression
+        true
     }
 
     async fn probed(&mut self) -> Result<(), OwnerLost> {

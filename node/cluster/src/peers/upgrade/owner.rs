@@ -145,8 +145,5 @@ async fn respond(responses: &Responses, step: upgrade_response::Step) -> bool {
 }
 
 fn response(step: upgrade_response::Step) -> UpgradeResponse {
-    UpgradeResponse {
-        supports_compression: matches!(step, upgrade_response::Step::Begun(_)),
-        step: Some(step),
-    }
+    UpgradeResponse { step: Some(step) }
 }

@@ -10,7 +10,6 @@ use prost::Message;
 use roomcast_platform::{edge, metrics};
 use roomcast_proto::peer::{EventPage, ReadEventsRequest};
 use roomcast_raft::peers::Class;
-use roomcast_state::{Feature, thin::LocalState};
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits::{NODE_ID_MAX, PAGE_BYTES_MAX, PEER_MESSAGE_BYTES_MAX};
 use tokio::sync::mpsc;
@@ -33,14 +32,6 @@ impl History {
         bytes_max: usize,
         found: &mut Found,
     ) -> Result<Option<usize>, ReadFailure> {
-        if !self
-            .replica
-            .with_state(LocalState::features)
-            .has(Feature::EventReads)
-        {
-            self.fetch_entries(read, found).await;
-            return Ok(None);
-        }
         let mut rest = read.positions.clone();
         rest.retain(|at| !found.contains_key(at));
         let (nodes, mut needs_entries) = (self.consensus.replicas_to_read(self.group), false);
@@ -57,7 +48,7 @@ impl History {
             tracing::debug!(group = self.group, node, %status, "a read of events has failed");
             match status.code() {
                 Code::ResourceExhausted => return Err(ReadFailure::Overloaded),
-                Code::Unimplemented | Code::NotFound => needs_entries = true,
+                Code::NotFound => needs_entries = true,
                 _ => {}
             }
         }
@@ -95,8 +86,8 @@ impl History {
         EventPage::decode(page).map_err(|error| Status::data_loss(error.to_string()))
     }
 
-    /// Adds missing events from whole entries. This works with members of earlier releases, and if
-    /// no single member has all events of the page.
+    /// Adds missing events from whole entries. This works even if no single member has all events
+    /// of the page, or if the members are still starting.
     async fn fetch_entries(&self, read: &Read, found: &mut Found) {
         let source = |indexes: Vec<u64>| {
             let (consensus, group) = (self.consensus.clone(), self.group);

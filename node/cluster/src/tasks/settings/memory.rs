@@ -127,7 +127,6 @@ impl SettingsMemory {
 
     /// Writes the record of a restored directory, with blocking I/O. Its node has proposed nothing,
     /// so its configured settings will replace those of the backup.
-    #[doc(hidden)]
     pub fn create(dir: &Path) -> io::Result<()> {
         let content = Content {
             proposed: Some(BTreeMap::new()),

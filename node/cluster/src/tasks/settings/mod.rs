@@ -17,7 +17,6 @@ mod propose;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 pub use memory::SettingsMemory;
 use memory::{Content, InForce, PendingChange};
@@ -26,7 +25,6 @@ pub(crate) use propose::align;
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::metrics;
 use roomcast_proto::command::Settings;
-use roomcast_state::{Feature, Features};
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -34,9 +32,6 @@ use tokio::sync::watch;
 use crate::group::Group;
 use crate::local::LocalGroups;
 use crate::settings::{SETTINGS, Setting};
-
-/// How often a deferred setting checks whether the feature level has risen.
-const LEVEL_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Recorded while a key is being proposed. It equals no value, so a node that restarts meanwhile
 /// proposes the key again, also if its configuration was rolled back.
@@ -182,18 +177,10 @@ impl SettingsTracker {
         };
         let mut own = self.own.subscribe();
         let propose = async {
-            let mut logged = Vec::new();
             loop {
-                let keys = self.propose(local).await;
-                let is_deferred = !keys.is_empty();
-                if is_deferred && keys != logged {
-                    tracing::warn!(?keys, "these settings change after the upgrade is finished");
-                }
-                logged = keys;
-                tokio::select! {
-                    biased;
-                    changed = own.changed() => if changed.is_err() { return },
-                    () = tokio::time::sleep(LEVEL_CHECK_INTERVAL), if is_deferred => {}
+                self.propose(local).await;
+                if own.changed().await.is_err() {
+                    return;
                 }
             }
         };
@@ -211,22 +198,19 @@ impl SettingsTracker {
         .await;
     }
 
-    /// Returns the settings that must be proposed later, at a higher feature level.
-    async fn propose(&self, local: &LocalGroups) -> Vec<&'static str> {
+    /// Proposes the keys that have changed since the last proposal.
+    async fn propose(&self, local: &LocalGroups) {
         // With a lease, this node knows the changes of the others.
         propose::wait_for_lease(&local.groups[0]).await;
         let own = self.own.borrow().clone();
         self.update(local, |content| own.notice(content)).await;
-        let mut proposed = self.memory.lock().content.proposed.clone();
+        let proposed = self.memory.lock().content.proposed.clone();
         let changed = proposed.as_ref().map(|proposed| own.changed(proposed));
-        let (changed, deferred): (Vec<_>, Vec<_>) =
-            changed.into_iter().flatten().partition(|key| {
-                propose::is_supported(local, key, &own.settings)
-                    && !awaits_grace(local, key, &own.settings)
-            });
         let is_superseded = |key: &Setting| self.is_superseded(local, key);
-        let (superseded, changed): (Vec<_>, Vec<_>) =
-            changed.into_iter().partition(|key| is_superseded(key));
+        let (superseded, changed): (Vec<_>, Vec<_>) = changed
+            .into_iter()
+            .flatten()
+            .partition(|key| is_superseded(key));
         let present = propose::in_force(&local.groups[0]);
         for key in superseded {
             if key.text(&present) != key.text(&own.settings) {
@@ -249,18 +233,12 @@ impl SettingsTracker {
             .await;
             propose::propose(local, &own.settings, &changed, is_superseded).await;
         }
-        let mut texts = own.texts();
-        for key in &deferred {
-            texts.remove(key.flag);
-            texts.extend(proposed.as_mut().and_then(|it| it.remove_entry(key.flag)));
-        }
         self.update(local, |content| {
-            content.proposed = Some(texts);
+            content.proposed = Some(own.texts());
             self.own.borrow().notice(content);
         })
         .await;
         self.warn(local);
-        deferred.iter().map(|key| key.flag).collect()
     }
 
     /// Whether another node has changed a key after this node noticed its own change.
@@ -350,21 +328,6 @@ impl SettingsTracker {
             }
         }
     }
-}
-
-/// Whether a key shortens the retention before an upgrade has enabled grace periods. The change
-/// could not be undone yet, so it waits, unless this node is configured to have no grace periods.
-fn awaits_grace(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
-    let mut change = Settings::default();
-    key.copy(&mut change, own);
-    let would_lose = |group: &Arc<Group>| {
-        let present = group.with_settings(|settings| settings.clone());
-        !group.features().has(Feature::Grace)
-            && present.clone().with(&change).retains_less_than(&present)
-    };
-    Features::of_level(local.supported_level).has(Feature::Grace)
-        && own.retention_grace_ms != Some(0)
-        && local.groups.iter().any(would_lose)
 }
 
 /// Each setting's value and origin. Both change under the state's lock, so they match.

@@ -81,7 +81,7 @@ pub(crate) async fn align(local: Arc<LocalGroups>) {
     }
 }
 
-/// The values of `keys` that `group` must take over from the first group, and can apply now.
+/// The values of `keys` that `group` must take over from the first group.
 fn difference(
     first: &Group,
     group: &Group,
@@ -95,22 +95,9 @@ fn difference(
         return None;
     }
     let (wanted, values) = (wanted.to_command(), present.to_command());
-    let differs =
-        |key: &&Setting| has_feature(group, key) && key.text(&wanted) != key.text(&values);
+    let differs = |key: &&Setting| key.text(&wanted) != key.text(&values);
     // An absent value changes nothing, so its proposal would never end.
     partial(keys.filter(differs), &wanted).filter(|change| present.clone().with(change) != present)
-}
-
-fn has_feature(group: &Group, key: &Setting) -> bool {
-    key.feature()
-        .is_none_or(|feature| group.features().has(feature))
-}
-
-/// Whether every group can have a key's value of `own` at its feature level. Otherwise a proposal
-/// would never end, and would hold up all other changes.
-pub(super) fn is_supported(local: &LocalGroups, key: &Setting, own: &Settings) -> bool {
-    let mut groups = local.groups.iter();
-    groups.all(|group| has_feature(group, key) || key.text(&in_force(group)) == key.text(own))
 }
 
 /// Whether every group already has these settings of `own`, for example from bootstrap.

@@ -3,8 +3,7 @@
 //! - `call`: the sender's end of the stream.
 //! - `serve`: the receiver's end.
 //!
-//! While that stream is not open, each heartbeat and each renewal is a call of its own. That also
-//! works with earlier versions, which lack the stream.
+//! While that stream is not open, each heartbeat and each renewal is a call of its own.
 //!
 //! Every 150 ms by default, a node sends each peer one message with the heartbeats of all groups
 //! that it leads. Every third message also has its lease renewal. A group that replicates entries
@@ -104,7 +103,6 @@ impl Peers {
     ///
     /// # Errors
     /// The leader is unreachable, or rejects the request.
-    #[doc(hidden)]
     pub async fn renew(
         &self,
         leader: NodeId,

@@ -1,4 +1,4 @@
-//! Single decisions that the models do not reach: messages, waiting times, and version 0.1.
+//! Single decisions that the models do not reach: messages and waiting times.
 
 use roomcast_proto::peer as pb;
 
@@ -210,8 +210,11 @@ fn a_ready_initial_node_joins_only_the_cluster_that_has_its_token() {
     let current = [member(2, |it| it.knows_sender = true)];
     assert!(matches!(decide(with(7), &current), Step::Enter(_)));
     assert!(matches!(decide(with(8), &current), Step::Refuse(_)));
-    let released = [member(2, |it| (it.knows_sender, it.cluster) = (true, None))];
-    assert!(matches!(decide(with(8), &released), Step::Enter(_)));
+    let undated = Some(cluster(0, 3, true));
+    let without_tokens = [member(2, |it| {
+        (it.knows_sender, it.cluster) = (true, undated.clone())
+    })];
+    assert!(matches!(decide(with(8), &without_tokens), Step::Enter(_)));
 }
 
 #[test]

@@ -154,12 +154,9 @@ impl World {
                 let through = self.now();
                 let read = RoundResult { round, through };
                 rooms.retain(|room| !self.changes(*room, round.from, through).is_empty());
-                let bucket = |room: &usize| WatchedRooms::buckets("/", &key(*room).1)[1];
-                let buckets = Vec::from_iter(rooms.iter().map(bucket).collect::<BTreeSet<_>>());
                 match kind {
                     1 => self.inboxes.reload_all(read),
                     2 => self.inboxes.invalidate_namespace(read, &key(0).0),
-                    3 => self.inboxes.invalidate_buckets(read, &buckets),
                     _ => return Reader::Distributing(read, rooms),
                 }
                 Reader::Distributing(read, BTreeSet::new())
