@@ -5,8 +5,12 @@
 //! own log shows its outcome, so neither a lost response nor a leader change loses or duplicates
 //! it.
 //!
-//! - `queue`: the waiting operations, in one lane per namespace.
+//! - `fair_queue`: a queue whose lanes share the service.
+//! - `batch_rule`: which waiting operations form the next batch.
+//! - `queue`: the waiting operations, and how long they may wait.
 
+mod batch_rule;
+mod fair_queue;
 mod queue;
 
 use std::collections::VecDeque;
@@ -27,7 +31,8 @@ use roomcast_types::limits;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use self::queue::{BatchBudget, Queue};
+use self::batch_rule::BatchBudget;
+use self::queue::Queue;
 use super::encode;
 use super::group_commit::GroupCommit;
 use super::leader_link::Leader;
@@ -51,6 +56,9 @@ const SPEED_LASTS: Duration = Duration::from_secs(1);
 const LEADER_SEEN_WITHIN: Duration = Duration::from_millis(1500);
 /// How often an overdue batch checks that.
 const LEADER_CHECK_EVERY: Duration = Duration::from_millis(100);
+/// A batch may exceed its grant by this much, so that small operations of other namespaces do not
+/// displace the one that has waited. It is little compared with what needs no grant at all.
+const GRANT_SLACK_BYTES: usize = SMALL_BATCH_BYTES / 8;
 
 struct InFlight {
     sequence: u64,
@@ -279,8 +287,7 @@ impl<L: Leader> Proposer<L> {
         if let Some(grant) = grant
             && let Some((_, requested)) = self.request.take()
         {
-            // Small operations of other namespaces must not displace the one that has waited.
-            let budget = BatchBudget::Any(grant.bytes as usize + SMALL_BATCH_BYTES / 8);
+            let budget = BatchBudget::Any(grant.bytes as usize + GRANT_SLACK_BYTES);
             if !self.send_batch(incarnation, budget, Some((grant.id, requested))) && grant.id > 0 {
                 self.leader.send(Bytes::new(), grant.id);
             }

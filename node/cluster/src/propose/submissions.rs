@@ -24,22 +24,68 @@ const _: () = assert!(
     "every batch must fit an entry"
 );
 
-/// Stands for the namespace of an operation that concerns all namespaces.
-pub(super) const NODE_WIDE: &str = "";
-/// Stands for the namespace of a revocation or of a backup's barrier, which no flood may delay.
-pub(super) const ADMIN: &str = "admin commands";
 /// The memory of a queued operation and its completion, apart from its encoded size.
 const OPERATION_OVERHEAD_BYTES: usize = size_of::<Submission>() + 256;
 /// The same for each room that an operation names.
 const ROOM_OVERHEAD_BYTES: usize = 40;
 /// One user's operations in a group hold at most this fraction of the pool.
 const USER_DIVISOR: usize = 8;
+/// A namespace that holds at most this fraction of the spare memory may publish from it. A flood
+/// exceeds that at once, whereas dozens of quiet namespaces fit.
+const QUIET_NAMESPACE_DIVISOR: usize = 64;
+/// Publishes leave this fraction of the spare memory to the other operations.
+const SPARE_KEPT_DIVISOR: usize = 2;
+
+/// A sequence of operations that keep their order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// Operations that concern all namespaces, such as reports about this node.
+    NodeWide,
+    /// Revocations, fences and barriers, which no flood may delay.
+    Admin,
+    Namespace(Arc<str>),
+}
+
+impl Lane {
+    /// The lane of an operation that belongs to no socket.
+    fn of(kind: &Kind) -> Self {
+        let namespace = match kind {
+            Kind::Connect(it) => Some(&it.namespace),
+            Kind::Resume(it) => Some(&it.namespace),
+            Kind::Publish(it) => Some(&it.namespace),
+            Kind::SetData(it) => Some(&it.namespace),
+            Kind::DeleteEvent(it) => Some(&it.namespace),
+            Kind::SocketsJoin(it) => it.sockets.as_ref().map(|it| &it.namespace),
+            Kind::SocketsLeave(it) => it.sockets.as_ref().map(|it| &it.namespace),
+            Kind::DisconnectSockets(it) => it.sockets.as_ref().map(|it| &it.namespace),
+            Kind::Revoke(_)
+            | Kind::LiftRevocation(_)
+            | Kind::LoseEvent(_)
+            | Kind::ChangeFences(_) => return Self::Admin,
+            Kind::Acknowledge(it) if it.socket.is_none() => return Self::Admin,
+            _ => None,
+        };
+        namespace.map_or(Self::NodeWide, |name| Self::Namespace(name.as_str().into()))
+    }
+
+    fn of_socket(socket: &LocalSocket) -> Self {
+        Self::Namespace(Arc::clone(&socket.namespace))
+    }
+
+    /// The owner that the memory pools charge. Only a namespace begins with a slash.
+    fn owner(&self) -> &str {
+        match self {
+            Self::NodeWide => "",
+            Self::Admin => "admin commands",
+            Self::Namespace(name) => name,
+        }
+    }
+}
 
 /// A queued operation.
 #[derive(Debug)]
 pub(crate) struct Submission {
-    /// The operations of one namespace keep their order.
-    pub(super) namespace: Arc<str>,
+    pub(super) lane: Lane,
     pub(super) kind: Kind,
     /// The encoded size.
     pub(super) bytes: usize,
@@ -57,9 +103,9 @@ pub(crate) struct Submission {
 
 impl Submission {
     /// A submission whose outcome no caller waits for.
-    pub(super) fn new(namespace: Arc<str>, kind: Kind) -> Self {
+    pub(super) fn new(lane: Lane, kind: Kind) -> Self {
         Self {
-            namespace,
+            lane,
             bytes: kind.encoded_len(),
             kind,
             completion: Completion::Nothing,
@@ -107,20 +153,22 @@ impl WriteMemory {
     /// Whether a publish may use the spare memory. Many namespaces together can fill `writes`.
     fn is_light(&self, namespace: &str, bytes: usize) -> bool {
         let held = self.writes.held_by(namespace) + self.spare.held_by(namespace);
-        held + bytes <= self.spare.capacity() / 64 && self.spare.used() < self.spare.capacity() / 2
+        held + bytes <= self.spare.capacity() / QUIET_NAMESPACE_DIVISOR
+            && self.spare.used() < self.spare.capacity() / SPARE_KEPT_DIVISOR
     }
 
     fn reserve(&self, submission: &Submission) -> Option<Reservation> {
         use Kind::{Connect, Join, Publish, SetData, SetStatus, SocketsJoin};
         let bytes = submission.bytes + overhead_bytes(&submission.kind);
-        let reserved = self.writes.try_reserve(&submission.namespace, bytes);
+        let owner = submission.lane.owner();
+        let reserved = self.writes.try_reserve(owner, bytes);
         reserved.or_else(|| match submission.kind {
-            Publish(_) if !self.is_light(&submission.namespace, bytes) => None,
+            Publish(_) if !self.is_light(owner, bytes) => None,
             // As one owner, these leave space for resumes, acknowledgements, leaves and deletions.
             Connect(_) | Join(_) | SocketsJoin(_) | SetData(_) | SetStatus(_) => {
                 self.spare.try_reserve("growth", bytes)
             }
-            _ => self.spare.try_reserve(&submission.namespace, bytes),
+            _ => self.spare.try_reserve(owner, bytes),
         })
     }
 }
@@ -168,11 +216,8 @@ impl Submissions {
         is_ordered: bool,
         growth: Option<Reservation>,
     ) {
-        let namespace = match socket {
-            Some(socket) => Arc::clone(&socket.namespace),
-            None => namespace_of(&kind).unwrap_or(NODE_WIDE).into(),
-        };
-        let mut submission = Submission::new(namespace, kind);
+        let lane = socket.map_or_else(|| Lane::of(&kind), Lane::of_socket);
+        let mut submission = Submission::new(lane, kind);
         if submission.bytes > limits::OPERATION_BYTES_MAX {
             return completion.fail(OperationError::TooLarge);
         }
@@ -192,12 +237,12 @@ impl Submissions {
 
     /// Queues a report about this node. Returns false if there is no memory for it.
     pub(crate) fn try_submit(&self, kind: Kind) -> bool {
-        self.reserve_and_send(Submission::new(NODE_WIDE.into(), kind))
+        self.reserve_and_send(Submission::new(Lane::NodeWide, kind))
     }
 
     /// Queues an operation that must be applied eventually.
     pub(crate) fn submit_reliably(&self, socket: &LocalSocket, kind: Kind) {
-        self.send(Submission::new(Arc::clone(&socket.namespace), kind));
+        self.send(Submission::new(Lane::of_socket(socket), kind));
     }
 
     fn reserve_and_send(&self, mut submission: Submission) -> bool {
@@ -242,24 +287,6 @@ fn overhead_bytes(kind: &Kind) -> usize {
     OPERATION_OVERHEAD_BYTES + rooms * ROOM_OVERHEAD_BYTES
 }
 
-/// The namespace that an operation names.
-fn namespace_of(kind: &Kind) -> Option<&str> {
-    Some(match kind {
-        Kind::Connect(it) => &it.namespace,
-        Kind::Resume(it) => &it.namespace,
-        Kind::Publish(it) => &it.namespace,
-        Kind::SetData(it) => &it.namespace,
-        Kind::DeleteEvent(it) => &it.namespace,
-        Kind::Revoke(_) | Kind::LiftRevocation(_) | Kind::LoseEvent(_) => ADMIN,
-        Kind::ChangeFences(_) => ADMIN,
-        Kind::Acknowledge(it) if it.socket.is_none() => ADMIN,
-        Kind::SocketsJoin(it) => &it.sockets.as_ref()?.namespace,
-        Kind::SocketsLeave(it) => &it.sockets.as_ref()?.namespace,
-        Kind::DisconnectSockets(it) => &it.sockets.as_ref()?.namespace,
-        _ => return None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -285,7 +312,12 @@ mod tests {
     fn a_quiet_namespace_can_publish_while_others_fill_the_pool() {
         let pool = Pool::new(&table::WRITES, 1 << 20);
         let (memory, _full) = (WriteMemory::new(&pool), pool.charge("/flood", 1 << 20));
-        let publish = |name: &str| Submission::new(name.into(), Kind::Publish(Default::default()));
+        let publish = |name: &str| {
+            Submission::new(
+                Lane::Namespace(name.into()),
+                Kind::Publish(Default::default()),
+            )
+        };
         assert!(memory.reserve(&publish("/flood")).is_none());
         assert!(memory.reserve(&publish("/quiet")).is_some());
     }
@@ -302,7 +334,10 @@ mod tests {
             ("/flood", Kind::Resume(Default::default())),
             ("/quiet", Kind::Publish(Default::default())),
         ] {
-            let (submission, before) = (Submission::new(namespace.into(), kind), held.len());
+            let (submission, before) = (
+                Submission::new(Lane::Namespace(namespace.into()), kind),
+                held.len(),
+            );
             held.extend((0..10_000).map_while(|_| memory.reserve(&submission)));
             assert!(
                 (10..10_000).contains(&(held.len() - before)),

@@ -11,8 +11,13 @@ use tokio::task::JoinHandle;
 use super::*;
 use crate::propose::completion::Completion;
 use crate::propose::result::OperationResult;
+use crate::propose::submissions::Lane;
 
 const SECOND: Duration = Duration::from_secs(1);
+
+fn lane(namespace: &str) -> Lane {
+    Lane::Namespace(namespace.into())
+}
 
 /// What was sent to the leader, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -184,15 +189,15 @@ impl Rig {
     }
 
     fn submit_sized(&self, name: &str, deadline: Option<Instant>, bytes: usize) {
-        self.submit_in("/", name, deadline, bytes);
+        self.submit_in(lane("/"), name, deadline, bytes);
     }
 
-    fn submit_in(&self, namespace: &str, name: &str, deadline: Option<Instant>, bytes: usize) {
+    fn submit_in(&self, lane: Lane, name: &str, deadline: Option<Instant>, bytes: usize) {
         let (outcomes, named) = (Arc::clone(&self.outcomes), name.to_owned());
         let call = move |outcome, _| outcomes.lock().push((named, outcome));
         let submission = Submission {
             is_ordered: false,
-            namespace: namespace.into(),
+            lane,
             kind: op(name).kind.unwrap(),
             bytes: bytes.max(name.len()),
             memory: None,

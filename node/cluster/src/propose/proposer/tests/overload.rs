@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::propose::proposer::queue::PUBLISH_WAIT_MAX;
-use crate::propose::submissions::NODE_WIDE;
 
 const LARGE: usize = 500_000;
 
@@ -13,10 +12,10 @@ impl Rig {
         rig
     }
 
-    async fn offer(&self, namespace: &str, names: &[&str], bytes: usize) {
+    async fn offer(&self, lane: Lane, names: &[&str], bytes: usize) {
         let deadline = Some(Instant::now() + limits::OPERATION_DEADLINE);
         for name in names {
-            self.submit_in(namespace, name, deadline, bytes);
+            self.submit_in(lane.clone(), name, deadline, bytes);
         }
         settle().await;
     }
@@ -48,10 +47,10 @@ impl Rig {
 #[tokio::test(start_paused = true)]
 async fn only_another_namespace_overtakes_operations_that_wait_for_a_grant() {
     let rig = Rig::slow().await;
-    rig.offer("/flood", &["large"], LARGE).await;
-    rig.offer("/flood", &["+join"], 1).await;
-    rig.offer(NODE_WIDE, &["+report"], 1).await;
-    rig.offer("/quiet", &["quiet"], 1).await;
+    rig.offer(lane("/flood"), &["large"], LARGE).await;
+    rig.offer(lane("/flood"), &["+join"], 1).await;
+    rig.offer(Lane::NodeWide, &["+report"], 1).await;
+    rig.offer(lane("/quiet"), &["quiet"], 1).await;
     assert_eq!(rig.commit().await, "quiet");
     rig.grant().await;
     assert_eq!(rig.commit().await, "large +join +report");
@@ -60,8 +59,8 @@ async fn only_another_namespace_overtakes_operations_that_wait_for_a_grant() {
 #[tokio::test(start_paused = true)]
 async fn namespaces_share_the_log_by_bytes() {
     let rig = Rig::slow().await;
-    rig.offer("/a", &["a"; 50], LARGE).await;
-    rig.offer("/b", &["b"; 500], LARGE / 10).await;
+    rig.offer(lane("/a"), &["a"; 50], LARGE).await;
+    rig.offer(lane("/b"), &["b"; 500], LARGE / 10).await;
     let mut log = String::new();
     for _ in 0..20 {
         rig.grant().await;
@@ -87,7 +86,7 @@ async fn a_pause_of_the_log_rejects_nothing_and_resends_nothing() {
 async fn a_quiet_publish_outlasts_a_flood_that_a_pause_follows() {
     let rig = Rig::slow().await;
     rig.submit(&["sent"]).await;
-    rig.offer("/quiet", &["quiet"], 1).await;
+    rig.offer(lane("/quiet"), &["quiet"], 1).await;
     rig.wait(PUBLISH_WAIT_MAX + SECOND / 2).await;
     assert_eq!(rig.commit().await, "sent");
     assert_eq!(rig.commit().await, "quiet");
@@ -96,12 +95,12 @@ async fn a_quiet_publish_outlasts_a_flood_that_a_pause_follows() {
 #[tokio::test(start_paused = true)]
 async fn a_slow_log_rejects_publishes_as_overloaded_and_passes_the_other_operations() {
     let rig = Rig::slow().await;
-    rig.offer("/", &["old"], LARGE).await;
-    rig.offer("/", &["+join"], 1).await;
+    rig.offer(lane("/"), &["old"], LARGE).await;
+    rig.offer(lane("/"), &["+join"], 1).await;
     rig.wait(SECOND).await;
-    rig.offer("/", &["newer"], LARGE).await;
+    rig.offer(lane("/"), &["newer"], LARGE).await;
     rig.wait(PUBLISH_WAIT_MAX - SECOND).await;
-    rig.offer("/", &["early"], LARGE).await;
+    rig.offer(lane("/"), &["early"], LARGE).await;
     let overloaded = |name| failed(name, OperationError::Overloaded);
     assert_eq!(rig.failed(), ["old", "early"].map(overloaded));
     assert_eq!(rig.commit().await, "+join");
@@ -116,13 +115,13 @@ async fn a_slow_log_rejects_publishes_as_overloaded_and_passes_the_other_operati
 #[tokio::test(start_paused = true)]
 async fn a_log_that_has_just_been_fast_needs_no_grant() {
     let rig = Rig::slow().await;
-    rig.offer("/", &["a"], LARGE).await;
+    rig.offer(lane("/"), &["a"], LARGE).await;
     rig.grant().await;
     assert_eq!(rig.commit().await, "a");
-    rig.offer("/", &["b"], LARGE).await;
+    rig.offer(lane("/"), &["b"], LARGE).await;
     assert_eq!(rig.commit().await, "b");
     rig.wait(SPEED_LASTS).await;
-    rig.offer("/", &["c"], LARGE).await;
+    rig.offer(lane("/"), &["c"], LARGE).await;
     assert_eq!(rig.batches(), []);
 }
 
