@@ -6,6 +6,7 @@
 //! - [`socketio`]: Socket.IO packets, as JSON or msgpack.
 //! - [`offset`], [`base36`]: log positions as clients see them.
 //! - [`error`]: decoding errors.
+//! - [`version`]: the version that a node states to SDKs.
 //!
 //! The default feature `protobuf` adds these modules:
 //!
@@ -29,6 +30,7 @@ pub mod omitted;
 #[cfg(feature = "protobuf")]
 pub mod ops;
 pub mod socketio;
+pub mod version;
 pub mod websocket;
 
 pub use error::DecodeError;

@@ -51,7 +51,8 @@ async function expectWithMeta(connection, value, offset) {
 
 async function expectSession(connection, expected) {
   const [session, meta, ...others] = await connection.event("roomcast:session");
-  assert.deepEqual(session, { id: connection.accepted.sid, pid: session.pid, ...expected });
+  assert.deepEqual(session, { id: connection.accepted.sid, pid: session.pid, version: session.version, ...expected });
+  assert.match(session.version, /^\d+\.\d+$/);
   assert.deepEqual([meta.offset, others], [null, []]);
   return session;
 }

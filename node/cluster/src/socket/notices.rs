@@ -1,8 +1,8 @@
 //! What the node itself tells a client: CONNECT, and the events whose names begin with `roomcast:`.
 //!
 //! `roomcast:disconnect` precedes DISCONNECT, and `roomcast:reconnect` precedes a closed transport.
-//! They differ because released Python clients treat the first as final. Neither has an offset
-//! beyond the outbox.
+//! The first is final, whereas a client reconnects after the second. Neither has an offset beyond
+//! the outbox.
 
 use std::sync::Arc;
 
@@ -12,6 +12,7 @@ use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::Outgoing;
+use roomcast_proto::version;
 use roomcast_state::ResumeRefusal;
 use roomcast_types::limits;
 use serde_json::{Value, json};
@@ -26,8 +27,7 @@ use crate::replica::offset;
 /// Precedes DISCONNECT.
 const DISCONNECT: &str = "roomcast:disconnect";
 
-/// Precedes the close of a transport. It needs its own name, because released Python clients stop
-/// permanently at [`DISCONNECT`].
+/// Precedes the close of a transport.
 const RECONNECT: &str = "roomcast:reconnect";
 
 /// The reason when the API, a backend or a handler disconnects a socket.
@@ -91,6 +91,7 @@ impl LocalSocket {
             "pid": self.resumable.then(|| format!("{prefix}{}", self.pid.reveal())),
             "recovered": reason.is_none(),
             "reason": reason,
+            "version": version::STATED,
         });
         if let Some(identity) = &self.identity {
             session["identity_hash"] = identity_hash(identity).into();

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
-use axum::http::Request;
-use axum::middleware::AddExtension;
+use axum::http::{HeaderValue, Request};
+use axum::middleware::{AddExtension, map_response};
+use axum::response::Response;
 use axum::{Extension, Router};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -17,6 +18,7 @@ use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_platform::tls::BoundedTls;
+use roomcast_proto::version;
 use roomcast_types::limits;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
@@ -31,6 +33,7 @@ const SPARE_TIME: Duration = Duration::from_secs(2);
 
 /// Serves until `stop` is cancelled, then finishes the responses in progress.
 pub(crate) async fn serve(listener: ApiListener, router: Router, stop: CancellationToken) {
+    let router = router.layer(map_response(state_version));
     let tls = listener.tls();
     let connections = GracefulShutdown::new();
     loop {
@@ -63,6 +66,13 @@ pub(crate) async fn serve(listener: ApiListener, router: Router, stop: Cancellat
     }
     drop(listener);
     connections.shutdown().await;
+}
+
+/// Errors have the header too, because an SDK takes a node that omits it for an outdated one.
+async fn state_version(mut response: Response) -> Response {
+    let stated = HeaderValue::from_static(version::STATED);
+    response.headers_mut().insert(version::HEADER, stated);
+    response
 }
 
 async fn serve_connection<S>(

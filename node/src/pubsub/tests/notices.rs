@@ -48,6 +48,7 @@ async fn the_first_event_has_the_verdict() {
             (&json!("roomcast:session"), &response["sid"])
         );
         assert_eq!(event[1]["recovered"], event[1]["reason"].is_null());
+        assert_eq!(event[1]["version"], roomcast_proto::version::STATED);
         event
     };
     let first = verdict(json!({ "meta": true, "pid": PLAIN })).await;
