@@ -134,8 +134,8 @@ async fn verdicts(node: &Node, mut auth: Value) -> (Wire, Value, [Value; 2], Str
     (wire, connect["pid"].clone(), reasons, offset)
 }
 
-/// From feature level 7, a loss is reported again until the client confirms it. `resume` repeats it
-/// only to a client without the new `pid`.
+/// A loss is reported again until the client confirms it. `resume` repeats it only to a client
+/// without the new `pid`.
 #[tokio::test]
 async fn a_loss_is_reported_until_the_subscriber_shows_that_it_knows() {
     let node = one_node(small()).await;

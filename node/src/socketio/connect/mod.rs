@@ -107,7 +107,7 @@ impl Connecting {
         }
     }
 
-    /// Runs the stages before `serve`, which can take long and must not hold their memory.
+    /// Runs all stages but `serve`, so that their memory is free while the connect handler runs.
     async fn establish(
         &self,
         auth: Option<Bytes>,
