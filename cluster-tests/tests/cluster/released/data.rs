@@ -1,328 +1,115 @@
 //! Tests that the current build reads the data directories of three released nodes without loss,
 //! also after a snapshot and a full restart, and that it restores a release's backup.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
-use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::process::roomcast_binary;
-use roomcast_cluster_tests::session::Session;
-use roomcast_testkit::wire::{BINARY, Packet, Wire, hex};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use roomcast_cluster_tests::{data_files, http, replicas};
 use tokio::time::timeout;
 
+use super::want::{LATER, Want};
 use super::{RELEASES, released};
 
-const LATER: Duration = Duration::from_secs(30);
-/// The identity that published all events, each with an idempotency key.
-const WRITER: &str = "ada";
-/// The identity whose session was disconnected but recoverable.
-const AWAY: &str = "bob";
+const BACKUP: &str = "cluster.backup";
 
-/// The data that the released nodes stored.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Want {
-    /// By room: number and offset of each event, in order.
-    rooms: BTreeMap<String, Vec<(u64, String)>>,
-    /// By room: the connected members.
-    members: BTreeMap<String, Vec<String>>,
-    resume: Resume,
-    subscriber: Subscriber,
-    /// The flags that the nodes ran with.
-    #[serde(default)]
-    flags: Vec<String>,
-    last_value: Option<LastValue>,
-    after_delete: Option<AfterDelete>,
-    /// A closed namespace.
-    closed: Option<String>,
-    /// A revoked identity.
-    revoked: Option<String>,
-    moderated: Option<Moderated>,
+/// Defines a module for each archive, with a test for each check.
+macro_rules! archives {
+    ($($module:ident: $archive:literal => $($check:ident),+;)+) => {
+        /// Each archive, with the names of its checks.
+        const ARCHIVES: &[(&str, &[&str])] = &[$(($archive, &[$(stringify!($check)),+])),+];
+
+        $(mod $module {
+            $(#[tokio::test]
+            async fn $check() {
+                super::$check($archive).await;
+            })+
+        })+
+    };
 }
 
-/// A room with an event on a user's behalf, and with the notice of a deletion.
-#[derive(Deserialize)]
-struct Moderated {
-    room: String,
-    sender: String,
-    kept: String,
+archives! {
+    level_1: "fcde98f/data" => opens_whole;
+    level_1_with_snapshots: "fcde98f/snapshots" => opens_whole;
+    level_1_killed: "fcde98f/killed" => opens_whole;
+    level_4: "b9a3b6e/data" => opens_whole, restores;
+    level_5: "4845316/level-5" => opens_whole, restores;
+    level_6: "4845316/level-6" => opens_whole, restores;
+    level_7: "4845316/level-7" => opens_whole, restores;
+    level_8: "4845316/data" => opens_whole, restores;
+    level_8_raised_from_1: "4845316/raised" => opens_whole, restores;
+    level_8_killed: "4845316/killed" => opens_whole;
+    level_9: "6f87ef0/data" => opens_whole, restores;
+    level_10: "3aecb68/data" => opens_whole, restores;
 }
 
-/// The newest event of a room that retains its last event.
-#[derive(Deserialize)]
-struct LastValue {
-    room: String,
-    value: Value,
-}
-
-/// The events that remain in a room after one was deleted.
-#[derive(Deserialize)]
-struct AfterDelete {
-    room: String,
-    values: Vec<Value>,
-}
-
-#[derive(Deserialize)]
-struct Resume {
-    pid: String,
-    /// The last offset that the client received.
-    offset: String,
-    missed: usize,
-    seen: usize,
-}
-
-#[derive(Deserialize)]
-struct Subscriber {
-    name: String,
-    owed: usize,
-}
-
-/// The first argument of an event, as the client wrote it. The order of its keys matters.
-fn text(number: u64) -> String {
-    let line = format!("line {number} — “ü” 🎉");
-    format!(r#"{{"n":{number},"text":"{line}","big":"12345678901234567890"}}"#)
-}
-
-fn argument(number: u64) -> Value {
-    serde_json::from_str(&text(number)).unwrap()
-}
-
-/// The attachment that every seventh event has.
-fn attachment(number: u64) -> Option<Vec<u8>> {
-    let last = u8::try_from(number).unwrap();
-    number.is_multiple_of(7).then(|| vec![0, 1, 2, last])
-}
-
-/// An event as a socket receives it.
-fn told(number: u64, offset: &str) -> Value {
-    let bytes = attachment(number).map(|bytes| json!({ BINARY: hex(&bytes) }));
-    json!(["line", argument(number), bytes, offset])
-}
-
-impl Want {
-    fn read(folder: &Path) -> Self {
-        let text = std::fs::read_to_string(folder.join("want.json")).unwrap();
-        serde_json::from_str(&text).unwrap()
-    }
-
-    fn spec(&self) -> ClusterSpec {
-        let mut spec = ClusterSpec::new(3);
-        spec.flags.extend_from_slice(&self.flags);
-        spec
-    }
-
-    /// A restored cluster keeps the position of each event, under a new epoch.
-    fn move_to_epoch_of(&mut self, offset: &str) {
-        let (epoch, _) = offset.split_once('.').unwrap();
-        let events = self.rooms.values_mut().flatten().map(|(_, offset)| offset);
-        for offset in events.chain([&mut self.resume.offset]) {
-            *offset = format!("{epoch}.{}", offset.split_once('.').unwrap().1);
-        }
-    }
-
-    /// The events of some rooms in log order, which is the order of their numbers.
-    fn events(&self, rooms: &[&str]) -> Vec<Value> {
-        let events = rooms.iter().flat_map(|room| &self.rooms[*room]);
-        let events: BTreeMap<u64, &String> = events.map(|(n, offset)| (*n, offset)).collect();
-        events
-            .into_iter()
-            .map(|(n, offset)| told(n, offset))
-            .collect()
-    }
-
-    async fn history_is_whole(&self, cluster: &Cluster, node: usize) {
-        for (room, expected) in &self.rooms {
-            let encoded: String = room.bytes().map(|byte| format!("%{byte:02X}")).collect();
-            let path = format!("/v1/history?room={encoded}&limit=500");
-            let page = ask(cluster, node, &path).await;
-            assert_eq!(
-                (&page["complete"], &page["more"]),
-                (&json!(true), &json!(false))
-            );
-            let events = page["events"].as_array().unwrap().iter();
-            let found = events.map(|event| {
-                let (args, bytes) = (&event["args"], &event["attachments"]);
-                let number = args[0]["n"].as_u64().unwrap();
-                assert_eq!(args[0], argument(number), "{event}");
-                assert_eq!(
-                    bytes.as_array().unwrap().len(),
-                    attachment(number).iter().len()
-                );
-                (number, event["offset"].as_str().unwrap().to_owned())
-            });
-            assert_eq!(found.collect::<Vec<_>>(), *expected, "{room} at {node}");
-            let path = format!("/v1/members?room={encoded}");
-            let members = ask(cluster, node, &path).await;
-            let count = self.members.get(room).map_or(0, Vec::len);
-            assert_eq!(members["count"], json!(count), "{room} at {node}");
-        }
-    }
-
-    /// Publishes every event again with its key. Nothing may be written.
-    async fn keys_are_known(&self, cluster: &Cluster, node: usize) {
-        let auth = json!({ "identity": WRITER });
-        let mut writer = open(cluster, node, &auth).await;
-        for (room, events) in &self.rooms {
-            for (number, offset) in events {
-                let target = json!({ "rooms": [room], "key": format!("k{number}") });
-                let bytes = attachment(*number);
-                let (kind, second) = match bytes {
-                    Some(_) => ("51-", r#"{"_placeholder":true,"num":0}"#),
-                    None => ("2", "null"),
-                };
-                let text = text(*number);
-                let packet = format!(r#"4{kind}7["publish",{target},"line",{text},{second}]"#);
-                assert!(
-                    writer
-                        .wire
-                        .send_all(packet, bytes.into_iter().collect())
-                        .await
-                );
-                let answer = writer.wire.packet(LATER).await.unwrap();
-                let known = json!([{ "ok": true, "offset": offset, "duplicate": true }]);
-                assert_eq!((answer.kind, answer.data), ('3', known), "k{number}");
-            }
-        }
-    }
-
-    /// The disconnected client receives exactly the events that it missed.
-    async fn a_session_resumes(&self, cluster: &Cluster, node: usize) {
-        let Resume { pid, offset, .. } = &self.resume;
-        let auth = json!({ "identity": AWAY, "pid": pid, "offset": offset });
-        let mut session = open(cluster, node, &auth).await;
-        assert_resumed(&session.connected);
-        assert_eq!(session.pid(), Some(pid.as_str()));
-        let missed = self.resume.missed;
-        session.wait_events(missed, LATER).await.unwrap();
-        let all = self.events(&["lobby", "Ünïcode 🎉 room"]);
-        assert_eq!(all.len(), self.resume.seen + missed);
-        assert_eq!(session.events, all[self.resume.seen..]);
-    }
-
-    /// The subscriber has acknowledged nothing, so it receives all events each time.
-    async fn a_subscriber_is_served(&self, cluster: &Cluster, node: usize) {
-        let auth = json!({ "subscriber": self.subscriber.name, "ack": "manual" });
-        let mut session = open(cluster, node, &auth).await;
-        assert_resumed(&session.connected);
-        session
-            .wait_events(self.subscriber.owed, LATER)
-            .await
-            .unwrap();
-        assert_eq!(session.events, self.events(&["lobby"]));
-    }
-
-    async fn a_join_replays_the_last_value(&self, cluster: &Cluster, node: usize) {
-        let Some(LastValue { room, value }) = &self.last_value else {
-            return;
-        };
-        let mut viewer = open(cluster, node, &json!({})).await;
-        let join = format!("42{}", json!(["join", room, { "last": 1 }]));
-        assert!(viewer.wire.send_all(join, Vec::new()).await);
-        viewer.wait_events(1, LATER).await.unwrap();
-        assert_eq!(viewer.events[0][1], *value);
-    }
-
-    async fn a_deleted_event_stays_deleted(&self, cluster: &Cluster, node: usize) {
-        let Some(AfterDelete { room, values }) = &self.after_delete else {
-            return;
-        };
-        let page = ask(cluster, node, &format!("/v1/history?room={room}")).await;
-        let events = page["events"].as_array().unwrap().iter();
-        let found: Vec<_> = events.map(|event| event["args"][0].clone()).collect();
-        assert_eq!(found, *values, "{room} at {node}");
-    }
-
-    async fn moderation_is_kept(&self, cluster: &Cluster, node: usize) {
-        let Some(moderated) = &self.moderated else {
-            return;
-        };
-        let path = format!("/v1/history?room={}", moderated.room);
-        let page = ask(cluster, node, &path).await;
-        let [kept, notice] = &page["events"].as_array().unwrap()[..] else {
-            panic!("{page}");
-        };
-        assert_eq!(kept["args"], json!([moderated.kept]));
-        assert_eq!(kept["sender"]["identity"], moderated.sender);
-        assert_eq!(notice["event"], "roomcast:deleted");
-    }
-
-    async fn access_stays_withdrawn(&self, cluster: &Cluster, node: usize) {
-        if let Some(namespace) = &self.closed {
-            let mut wire = Wire::connect(cluster.addrs[node].client, "").await.unwrap();
-            let response = wire.connect_namespace(namespace, &json!({})).await.unwrap();
-            let code = response.text("/data/code");
-            assert_eq!(code, Some("namespace_closed"), "{response:?}");
-        }
-        if let Some(identity) = &self.revoked {
-            let page = ask(cluster, node, "/v1/revocations").await;
-            assert_eq!(page["revocations"][0]["identity"], *identity, "{page}");
-            assert_eq!(page["revocations"][0]["complete"], true, "{page}");
-        }
-    }
-
-    async fn all_is_there(&self, cluster: &Cluster) {
-        for node in 0..3 {
-            self.history_is_whole(cluster, node).await;
-            self.a_join_replays_the_last_value(cluster, node).await;
-            self.a_deleted_event_stays_deleted(cluster, node).await;
-            self.moderation_is_kept(cluster, node).await;
-            self.access_stays_withdrawn(cluster, node).await;
-        }
-        self.a_session_resumes(cluster, 0).await;
-        self.a_subscriber_is_served(cluster, 1).await;
-        self.keys_are_known(cluster, 2).await;
+#[test]
+fn every_archive_has_its_tests() {
+    let files = RELEASES.map(|release| data_files::list(&released(release)));
+    let mut archives = BTreeSet::from_iter(files.concat());
+    archives.retain(|file| file.extension().is_some_and(|ending| ending == "gz"));
+    let tested = ARCHIVES.iter().map(|(archive, _)| file_of(archive));
+    assert_eq!(archives, tested.collect());
+    for (archive, checks) in ARCHIVES {
+        let has_backup = unpacked(archive).folder().join(BACKUP).exists();
+        assert_eq!(checks.contains(&"restores"), has_backup, "{archive}");
     }
 }
 
-async fn ask(cluster: &Cluster, node: usize, path: &str) -> Value {
-    let answer = http::get_within(cluster.addrs[node].api, path, LATER).await;
-    serde_json::from_str(&answer.unwrap().body).unwrap()
+fn file_of(archive: &str) -> PathBuf {
+    released(&format!("{archive}.tar.gz"))
 }
 
-async fn open(cluster: &Cluster, node: usize, auth: &Value) -> Session {
-    let addr = cluster.addrs[node].client;
-    Session::open(addr, "&recovery=1", auth).await.unwrap()
-}
-
-fn assert_resumed(connected: &Packet) {
-    assert_eq!(connected.data["resume"]["ok"], json!(true), "{connected:?}");
-}
-
-/// A cluster that is not started yet, with the archive of a release unpacked in its folder.
-fn unpacked(release: &str) -> Cluster {
-    println!("release {release}");
+/// A cluster that is not started yet, with an archive unpacked in its folder.
+fn unpacked(archive: &str) -> Cluster {
     let cluster = Cluster::prepare(&ClusterSpec::new(3)).unwrap();
     let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(released(release, "data.tar.gz"));
+    unpack.arg("-xzf").arg(file_of(archive));
     unpack.arg("-C").arg(cluster.folder());
     assert!(unpack.status().unwrap().success());
     cluster
 }
 
-#[tokio::test]
-async fn the_data_of_every_release_opens_whole() {
-    for release in RELEASES {
-        opens_whole(release).await;
+/// Like [`unpacked`], with the archive's data directories in their places.
+fn stopped(archive: &str) -> Cluster {
+    let cluster = unpacked(archive);
+    for node in 0..3 {
+        let data = cluster.folder().join(format!("n{}", node + 1));
+        std::fs::rename(data, cluster.data_dir(node)).unwrap();
     }
+    cluster
 }
 
-#[tokio::test]
-async fn the_backup_of_every_release_restores() {
-    // The first release could not write backups.
-    for release in &RELEASES[1..] {
-        let mut cluster = unpacked(release);
-        (0..3).for_each(|node| restore(&cluster, node));
-        let mut want = Want::read(cluster.folder());
-        cluster.run(&want.spec()).await.unwrap();
-        let page = ask(&cluster, 0, "/v1/history?room=lobby&limit=1").await;
-        want.move_to_epoch_of(page["offset"].as_str().unwrap());
-        want.all_is_there(&cluster).await;
+async fn opens_whole(archive: &str) {
+    let mut cluster = stopped(archive);
+    let want = Want::read(cluster.folder());
+    cluster.run(&want.spec()).await.unwrap();
+    want.all_is_there(&cluster).await;
+    let interrupted = want.interrupted_events(&cluster).await;
+    // The nodes have started from different snapshots.
+    replicas::assert_equal(&cluster, 1).await;
+
+    for addrs in &cluster.addrs {
+        let built = http::post(addrs.api, "/v1/snapshot", "{}").await.unwrap();
+        assert_eq!(built.status, 200, "{built:?}");
     }
+    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
+    want.all_is_there(&cluster).await;
+    assert_eq!(want.interrupted_events(&cluster).await, interrupted);
+    let status = cluster.status(0).await.unwrap();
+    assert_eq!(status.groups.len(), 4);
+}
+
+async fn restores(archive: &str) {
+    let mut cluster = unpacked(archive);
+    (0..3).for_each(|node| restore(&cluster, node));
+    let mut want = Want::read(cluster.folder());
+    cluster.run(&want.spec()).await.unwrap();
+    want.move_to_epoch_of(&cluster).await;
+    want.all_is_there(&cluster).await;
 }
 
 fn restore(cluster: &Cluster, node: usize) {
@@ -337,7 +124,7 @@ fn restore(cluster: &Cluster, node: usize) {
         .arg("--data-dir")
         .arg(cluster.data_dir(node))
         .arg("--from")
-        .arg(cluster.folder().join("cluster.backup"))
+        .arg(cluster.folder().join(BACKUP))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -346,19 +133,9 @@ fn restore(cluster: &Cluster, node: usize) {
     assert!(record["state_bytes"].as_u64() > Some(0), "{record}");
 }
 
-/// Like [`unpacked`], with the release's data directories in their places.
-fn stopped(release: &str) -> Cluster {
-    let cluster = unpacked(release);
-    for node in 0..3 {
-        let data = cluster.folder().join(format!("n{}", node + 1));
-        std::fs::rename(data, cluster.data_dir(node)).unwrap();
-    }
-    cluster
-}
-
 #[tokio::test]
 async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
-    let mut cluster = stopped("3aecb68");
+    let mut cluster = stopped("3aecb68/data");
     let want = Want::read(cluster.folder());
     let mut spec = want.spec();
     let mode = spec.flags.iter().position(|flag| flag == "--mode").unwrap();
@@ -386,20 +163,4 @@ async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
     cluster.wait_all_ready().await.unwrap();
     want.history_is_whole(&cluster, 2).await;
     want.a_session_resumes(&cluster, 2).await;
-}
-
-async fn opens_whole(release: &str) {
-    let mut cluster = stopped(release);
-    let want = Want::read(cluster.folder());
-    cluster.run(&want.spec()).await.unwrap();
-    want.all_is_there(&cluster).await;
-
-    for addrs in &cluster.addrs {
-        let built = http::post(addrs.api, "/v1/snapshot", "{}").await.unwrap();
-        assert_eq!(built.status, 200, "{built:?}");
-    }
-    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
-    want.all_is_there(&cluster).await;
-    let status = cluster.status(0).await.unwrap();
-    assert_eq!(status.groups.len(), 4);
 }

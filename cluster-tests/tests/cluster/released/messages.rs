@@ -49,7 +49,7 @@ fn every_stored_message_keeps_its_fields() {
     let today = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/proto");
     let today = promises(today);
     for release in RELEASES {
-        let released = promises(released(release, "proto"));
+        let released = promises(released(release).join("proto"));
         assert!(released.len() > 100, "{} promises", released.len());
         let missing: Vec<_> = released.difference(&today).collect();
         assert!(missing.is_empty(), "{release} stored {missing:#?}");

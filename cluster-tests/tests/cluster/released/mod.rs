@@ -2,19 +2,20 @@
 //!
 //! - `data`: data directories and backups.
 //! - `messages`: the protobuf messages in logs and backups.
+//! - `want`: the expected content of an archive.
 
 mod data;
 mod messages;
+mod want;
 
 use std::path::{Path, PathBuf};
 
 /// The folders of `cluster-tests/released/`, oldest first.
 const RELEASES: [&str; 5] = ["fcde98f", "b9a3b6e", "4845316", "6f87ef0", "3aecb68"];
 
-/// A file or folder of a release.
-fn released(release: &str, name: &str) -> PathBuf {
+/// A path within `cluster-tests/released/`.
+fn released(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("released")
-        .join(release)
-        .join(name)
+        .join(path)
 }
