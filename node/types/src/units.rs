@@ -1,10 +1,14 @@
-//! Parses and formats durations and sizes, each written as a number and a unit.
+//! Parses and formats the durations and sizes of settings.
+//!
+//! `humantime` and `bytesize` parse them. Their formatting is not used, because it rounds sizes and
+//! writes months, whereas a setting must read back as the same value.
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
+
 type Units = [(&'static str, u64)];
 
-/// The canonical units, which are also used for formatting.
 const DURATION_UNITS: &Units = &[
     ("d", 86_400_000),
     ("h", 3_600_000),
@@ -12,26 +16,6 @@ const DURATION_UNITS: &Units = &[
     ("s", 1_000),
     ("ms", 1),
 ];
-/// Other spellings that are accepted.
-const DURATION_NAMES: &Units = &[
-    ("w", 604_800_000),
-    ("week", 604_800_000),
-    ("weeks", 604_800_000),
-    ("day", 86_400_000),
-    ("days", 86_400_000),
-    ("hr", 3_600_000),
-    ("hour", 3_600_000),
-    ("hours", 3_600_000),
-    ("min", 60_000),
-    ("mins", 60_000),
-    ("minute", 60_000),
-    ("minutes", 60_000),
-    ("sec", 1_000),
-    ("secs", 1_000),
-    ("second", 1_000),
-    ("seconds", 1_000),
-];
-/// The canonical units, which are also used for formatting.
 const BYTES_UNITS: &Units = &[
     ("GiB", 1 << 30),
     ("MiB", 1 << 20),
@@ -42,36 +26,35 @@ const BYTES_UNITS: &Units = &[
     ("B", 1),
     ("", 1),
 ];
-/// Other spellings that are accepted, including those of Kubernetes. Lowercase `m` and `g` are not:
-/// some tools read them as powers of 1024, and others as powers of 1000.
-const BYTES_NAMES: &Units = &[
-    ("TiB", 1 << 40),
-    ("Ti", 1 << 40),
-    ("Gi", 1 << 30),
-    ("Mi", 1 << 20),
-    ("Ki", 1 << 10),
-    ("TB", 1_000_000_000_000),
-    ("T", 1_000_000_000_000),
-    ("G", 1_000_000_000),
-    ("gb", 1_000_000_000),
-    ("M", 1_000_000),
-    ("mb", 1_000_000),
-    ("k", 1_000),
-    ("K", 1_000),
-    ("KB", 1_000),
-    ("kb", 1_000),
-];
+/// `humantime` panics if a sum of parts is exactly 2^64 seconds, which takes a longer text.
+const DURATION_BYTES_MAX: usize = 24;
 
-/// Parses `10m` or `500ms`. Returns `None` if the text is invalid or overflows milliseconds.
+/// Parses `10m`, `1.5h` or `1h30m`. Returns `None` if the text is invalid or overflows
+/// milliseconds. Rounds up to milliseconds, because zero turns some settings off.
 #[must_use]
 pub fn duration(text: &str) -> Option<Duration> {
-    scaled(text, [DURATION_UNITS, DURATION_NAMES]).map(Duration::from_millis)
+    // `humantime` reads `M` as a month, and the author may mean a minute.
+    if text.contains('M') || text.len() > DURATION_BYTES_MAX {
+        return None;
+    }
+    let nanos = humantime::parse_duration(text).ok()?.as_nanos();
+    let ms = nanos.div_ceil(1_000_000).try_into().ok()?;
+    Some(Duration::from_millis(ms))
 }
 
-/// Parses `256MiB`, `1MB`, `1 MB` or `4096`. Returns `None` if the text is invalid or overflows.
+/// Parses `256MiB`, `1.5 GB` or `4096`. Returns `None` if the text is invalid or overflows. Rounds
+/// down to bytes.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
-    scaled(text, [BYTES_UNITS, BYTES_NAMES])
+    let unit = text.trim_matches(|c: char| !c.is_alphabetic());
+    // Docker and Java read `512m` as mebibytes, and Kubernetes as thousandths of a byte. `1.000`
+    // probably means a thousand.
+    if matches!(unit, "m" | "g" | "t") || (matches!(unit, "" | "B" | "b") && text.contains('.')) {
+        return None;
+    }
+    // `bytesize` saturates.
+    let ByteSize(bytes) = text.parse().ok()?;
+    (bytes < u64::MAX).then_some(bytes)
 }
 
 /// Formats a duration in the largest exact unit, so that [`duration`] can parse it.
@@ -93,21 +76,6 @@ pub fn show_mebibytes(value: u64) -> String {
     format!("{}MiB", value.div_ceil(1 << 20))
 }
 
-/// Rounds up, because zero turns some settings off. The smallest unit takes no fraction, because
-/// `1.000` probably means a thousand.
-fn scaled(text: &str, units: [&Units; 2]) -> Option<u64> {
-    let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-    let number = text.strip_suffix(unit)?;
-    let mut units = units.into_iter().flatten();
-    let (_, factor) = units.find(|(name, _)| *name == unit.trim_start())?;
-    let parts = number.split_once('.').filter(|_| *factor > 1);
-    let (whole, fraction) = parts.unwrap_or((number, "0"));
-    let scale = |digits: &str| digits.parse::<u128>().ok()?.checked_mul((*factor).into());
-    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-    let sum = scale(whole)?.checked_add(scale(fraction)?.div_ceil(divisor))?;
-    sum.try_into().ok()
-}
-
 fn show(value: u64, units: &Units) -> String {
     let exact = units
         .iter()
@@ -123,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_a_number_and_a_unit() {
+    fn durations_need_an_unambiguous_unit() {
         for (text, ms) in [
             ("10m", 600_000),
             ("2 m", 120_000),
@@ -137,6 +105,7 @@ mod tests {
             ("1.5h", 5_400_000),
             ("0.0001s", 1),
             ("2w", 1_209_600_000),
+            ("1h30m", 5_400_000),
         ] {
             assert_eq!(duration(text), Some(Duration::from_millis(ms)), "{text}");
         }
@@ -145,15 +114,15 @@ mod tests {
             "10",
             "m",
             "-1s",
-            "1.500ms",
+            "1M",
+            "1h 1M",
             "1.s",
             ".5s",
             "1.2.3s",
             "1,5s",
-            "1h30m",
-            " 5s",
             "5S",
             "99999999999999999d",
+            "30500568904943w25215s1000ms",
         ] {
             assert_eq!(duration(text), None, "{text:?}");
         }
@@ -174,15 +143,16 @@ mod tests {
             ("64mb", 64_000_000),
             ("1Ti", 1 << 40),
             ("1.5Gi", 3 << 29),
-            ("0.1KiB", 103),
+            ("0.1KiB", 102),
         ] {
             assert_eq!(bytes(text), Some(count), "{text}");
         }
         for text in [
             "",
             "MB",
-            "1m",
-            "1g",
+            "512m",
+            "1 g ",
+            "1,5GB",
             "-1",
             "0x10",
             "1.000",
