@@ -1,8 +1,7 @@
-//! Reads PEM files as people save them. The `pem` crate decodes each block.
+//! Reads PEM files with the `pem` crate.
 //!
-//! Byte-order marks, UTF-16, any line ending, escaped line endings, indentation, blocks that share
-//! a line and text between blocks are accepted. A block that is commented out is skipped. A damaged
-//! block is an error, so a key or certificate is never lost silently.
+//! `pem::parse_many` skips a truncated block, and reads one that is commented out. This module
+//! therefore parses each block separately, so that no key is lost or revived silently.
 
 use std::fmt;
 
@@ -31,91 +30,67 @@ impl fmt::Debug for Block {
     }
 }
 
-/// Decodes all blocks of a file, in order. A text without blocks gives an empty list.
+/// Decodes all blocks of a file, in order. Text between blocks and lines that begin with `#` are
+/// ignored, so the list may be empty.
 ///
 /// # Errors
 /// The file is binary or has a damaged block. The message continues a sentence that begins with
 /// the file's name, and never quotes the file.
 pub fn blocks(file: &[u8]) -> Result<Vec<Block>, String> {
-    let text = text(file);
-    let mut blocks = Vec::new();
-    // The first line's number and the lines of the block that is being read.
-    let mut open: Option<(usize, Vec<&str>)> = None;
-    let mut is_commented_out = false;
-    for (line, number) in text.lines().zip(1..) {
-        let line = line.trim().trim_matches(['"', '\'']);
-        if open.is_none() && !line.starts_with("-----") {
-            is_commented_out |= line.contains(BEGIN);
-            is_commented_out &= !line.contains(END);
-            continue;
-        }
-        for part in split_before_begin(line) {
-            if part.starts_with(BEGIN)
-                && let Some((first, _)) = open.replace((number, Vec::new()))
-            {
-                return Err(damaged(first, "its END line is missing"));
-            }
-            if let Some((_, lines)) = &mut open {
-                lines.push(part);
-            }
-            if part.contains(END) {
-                match open.take() {
-                    Some((first, lines)) => blocks.push(decode(first, &lines)?),
-                    None if is_commented_out => {}
-                    None => return Err(damaged(number, "its BEGIN line is missing")),
-                }
-                is_commented_out = false;
-            }
-        }
+    let (text, ..) = encoding_rs::UTF_8.decode(file);
+    if text.contains('\0') {
+        let what = "is binary (DER or PKCS#12), or UTF-16 without a byte-order mark";
+        return Err(format!("{what}; expected: PEM in UTF-8"));
     }
-    match open {
-        Some((first, _)) => Err(damaged(first, "its END line is missing")),
-        // Every DER file begins with the tag of a sequence.
-        None if blocks.is_empty() && file.starts_with(&[0x30]) && !file.is_ascii() => {
-            Err("is binary (DER or PKCS#12); convert it to PEM with openssl".to_owned())
-        }
-        None => Ok(blocks),
-    }
-}
-
-/// Decodes the file, and normalises its line endings.
-fn text(file: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = file.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match file {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(file).into_owned(),
-    };
     // Concatenated files have byte-order marks in the middle.
     let text = text.replace('\u{feff}', "");
-    text.replace("\r\n", "\n").replace('\r', "\n")
+    let lines = text.lines().map(str::trim);
+    let lines = lines.map(|line| if line.starts_with('#') { "" } else { line });
+    let text = Vec::from_iter(lines).join("\n");
+
+    let mut parts = text.split(BEGIN);
+    let mut before = parts.next().unwrap_or_default();
+    if before.contains(END) {
+        return Err(damaged(1, "its BEGIN line is missing"));
+    }
+    let (mut blocks, mut line) = (Vec::new(), 1);
+    for part in parts {
+        line += before.matches('\n').count();
+        let is_first = blocks.is_empty() && before.is_empty();
+        if !is_first && !before.trim_end_matches(' ').ends_with(['\n', '\r']) && !ends_block(before)
+        {
+            return Err(damaged(line, "text precedes its BEGIN marker"));
+        }
+        blocks.push(decode(line, part)?);
+        before = part;
+    }
+    Ok(blocks)
 }
 
-/// Splits a line into non-empty parts, such that each BEGIN marker starts a part.
-fn split_before_begin(line: &str) -> impl Iterator<Item = &str> {
-    let ends = line.match_indices(BEGIN).map(|(at, _)| at);
-    let mut start = 0;
-    ends.chain([line.len()])
-        .map(move |end| &line[std::mem::replace(&mut start, end)..end])
-        .filter(|part| !part.is_empty())
+/// `cat` puts two blocks on one line if the first file has no final line ending.
+fn ends_block(text: &str) -> bool {
+    let last_line = text.lines().next_back().unwrap_or_default();
+    last_line.contains(END) && last_line.trim_end().ends_with("-----")
 }
 
-fn decode(line: usize, lines: &[&str]) -> Result<Block, String> {
-    // The headers of a key in OpenSSL's traditional encrypted format (RFC 1421).
-    let is_header = |line: &&str| line.starts_with("Proc-Type:") || line.starts_with("DEK-Info:");
-    let (headers, rest): (Vec<&str>, Vec<&str>) = lines.iter().copied().partition(is_header);
-    let text = rest.join(" ").replace("\\n", " ").replace("\\r", " ");
-    let block = pem::parse(text).map_err(|error| match error {
-        PemError::InvalidData(_) => damaged(line, "its contents are not base64"),
+/// Decodes the text between one BEGIN marker and the next.
+fn decode(line: usize, part: &str) -> Result<Block, String> {
+    if part.matches(END).count() > 1 {
+        return Err(damaged(line, "the BEGIN line of the next block is missing"));
+    }
+    let block = pem::parse(format!("{BEGIN}{part}")).map_err(|error| match error {
+        PemError::MalformedFraming => damaged(line, "its END line is missing"),
+        PemError::InvalidData(_) | PemError::InvalidHeader(_) => {
+            damaged(line, "its contents are not base64")
+        }
         _ => damaged(line, "its BEGIN and END lines do not match"),
     })?;
+    // OpenSSL's traditional format marks encryption with this header (RFC 1421).
+    let has_cipher = block.headers().get("DEK-Info").is_some();
     Ok(Block {
         label: block.tag().to_owned(),
         line,
-        is_encrypted: !headers.is_empty() || block.tag().starts_with("ENCRYPTED"),
+        is_encrypted: has_cipher || block.tag().starts_with("ENCRYPTED"),
         der: block.into_contents(),
     })
 }
@@ -139,11 +114,8 @@ mod tests {
             format!("{}{}", A.trim(), B.trim()),
             format!("subject=CN: a\n{A}\n----------\nBag Attributes\n{B}the end"),
             format!("{A}# {}\n{B}", A.replace('\n', "\n# ")),
-            format!("{A}#{A}{B}"),
-            format!("{A}// {}\n{B}", both.replace('\n', "\\n")),
-            format!("\"{}\"", both.replace('\n', "\\n")),
         ];
-        let endings = ["\n", "\r\n", "\r", "\n\n", " \n\t  ", " ", ""];
+        let endings = ["\n", "\r\n", "\r", " \n\t  ", " ", ""];
         let texts = texts
             .into_iter()
             .chain(endings.map(|end| both.replace('\n', end)));
@@ -163,10 +135,16 @@ mod tests {
         for (file, problem) in [
             (format!("{A}{}", &B[..25]), "line 5: its END line is"),
             (format!("{}{B}", &A[..23]), "line 1: its END line is"),
-            (format!("{A}{}", &B[1..]), "line 7: its BEGIN line is"),
+            (format!("{A}{}", &B[1..]), "line 1: the BEGIN line of the"),
+            (format!("#{A}{B}"), "line 1: its BEGIN line is"),
+            (
+                format!("{A}// {}", B.replace('\n', " ")),
+                "line 5: text pre",
+            ),
+            (A.replace('\n', "\\n"), "line 1: its contents are not"),
             (A.replace("AQID", "A*ID"), "line 1: its contents are not"),
             (A.replace("END A", "END B"), "do not match"),
-            ("0\u{82}\u{1}".to_owned(), "is binary"),
+            ("0\u{82}\0".to_owned(), "is binary"),
         ] {
             let error = blocks(file.as_bytes()).unwrap_err();
             assert!(error.contains(problem), "{error}");

@@ -21,7 +21,6 @@ fn every_common_form_gives_the_same_key() {
     for text in [
         pkcs1.clone(),
         rsa.replace("PUBLIC", "RSA PUBLIC"),
-        rsa.replace('\n', "\\n"),
         without_markers(&rsa),
         rsa_jwk("key_ops", json!(["verify"])),
     ] {
