@@ -4,22 +4,26 @@
 
 use tracing_subscriber::EnvFilter;
 
-use super::{LOG_VARIABLE, moved};
+use super::LOG_VARIABLE;
 
 /// The directives that precede the user's. openraft logs every change of its state at `info`. It
 /// also logs a rejected membership change as an error, although the caller reports the outcome.
 const BASE: &str = "error,openraft=error,openraft::raft::api::management=off";
 const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
-/// The crates that log, or did so in a release. A directive may name one without a level.
-const CRATES: [&str; 16] = [
+/// What may follow `roomcast::`: the main crate's modules that log, and the target of trace IDs.
+const MODULES: &str = "api app auth backend backup cli client_port config diagnostics kubernetes \
+                       pubsub socketio traces";
+/// The node's other crates that log. The manual writes `roomcast::raft` for `roomcast_raft`.
+const OWN_CRATES: [&str; 5] = ["cluster", "engine", "platform", "raft", "wal"];
+/// The crates that log. A directive may name one without a level.
+const CRATES: [&str; 15] = [
     "h2",
     "hyper",
     "hyper_util",
     "mio",
     "openraft",
     "roomcast",
-    "roomcast_base",
     "roomcast_cluster",
     "roomcast_engine",
     "roomcast_platform",
@@ -49,16 +53,29 @@ pub(super) fn read(given: &str) -> Result<EnvFilter, LogError> {
         problem,
     };
     let directives = given.split(',').map(str::trim);
-    let directives: Vec<_> = directives.filter(|text| !text.is_empty()).collect();
+    let directives = directives.filter(|text| !text.is_empty());
+    let directives: Vec<_> = directives.map(with_crate_name).collect();
     for directive in &directives {
         check(directive).map_err(reject)?;
     }
-    let filter = match directives.as_slice() {
-        [] => format!("{BASE},{DEFAULT}"),
-        ["off" | "OFF"] => "off".to_owned(),
-        given => format!("{BASE},{}", moved::with_current_paths(given).join(",")),
+    let filter = match directives.join(",").as_str() {
+        "" => format!("{BASE},{DEFAULT}"),
+        "off" | "OFF" => "off".to_owned(),
+        given => format!("{BASE},{given}"),
     };
     EnvFilter::try_new(filter).map_err(|error| reject(error.to_string()))
+}
+
+fn with_crate_name(directive: &str) -> String {
+    let rest = directive.strip_prefix("roomcast::").unwrap_or_default();
+    match OWN_CRATES.contains(&rest.split([':', '=', '[']).next().unwrap_or_default()) {
+        true => format!("roomcast_{rest}"),
+        false => directive.to_owned(),
+    }
+}
+
+fn is_module(name: &str) -> bool {
+    MODULES.split(' ').any(|module| module == name)
 }
 
 /// Suppresses all of openraft's log lines.
@@ -90,7 +107,7 @@ fn check(directive: &str) -> Result<(), String> {
     let module = rest.split("::").next().unwrap_or_default();
     match level {
         None if is_level(target) => Ok(()),
-        _ if first == "roomcast" && !module.is_empty() && !moved::is_module(module) => {
+        _ if first == "roomcast" && !module.is_empty() && !is_module(module) => {
             Err(format!("roomcast has no module `{module}`"))
         }
         None if !CRATES.contains(&first) => {
@@ -133,61 +150,26 @@ mod tests {
     }
 
     #[test]
-    fn the_filters_of_earlier_releases_select_the_same_code() {
-        for (old, target) in [
-            ("roomcast", "roomcast_raft::consensus"),
+    fn the_filters_of_the_manual_select_only_their_code() {
+        for (named, target) in [
             ("roomcast::raft", "roomcast_raft::consensus"),
-            ("roomcast::raft", "roomcast_raft::peers::port"),
-            ("roomcast::raft", "roomcast_platform::listener"),
-            (
-                "roomcast::raft::founding",
-                "roomcast_raft::startup::bootstrap",
-            ),
-            ("roomcast_base::tls", "roomcast_platform::tls::port"),
-            ("roomcast_raft::following", "roomcast_raft::gateways::pull"),
-            (
-                "roomcast::socketio::client",
-                "roomcast::socketio::connection::client",
-            ),
-            ("roomcast::wal", "roomcast_wal::writer"),
-            ("roomcast_raft", "roomcast_wal::writer"),
-            ("roomcast_raft::wal::shortage", "roomcast_wal::ballast"),
-            (
-                "roomcast::engine::polling",
-                "roomcast_engine::polling::sink",
-            ),
-            ("roomcast::server", "roomcast::client_port::port"),
-            (
-                "roomcast::adapter::retention",
-                "roomcast_cluster::tasks::retention",
-            ),
-            ("roomcast::adapter", "roomcast_cluster::group"),
-            (
-                "roomcast::adapter::delivery",
-                "roomcast_cluster::fanout::catch_up",
-            ),
-            ("roomcast::adapter::log", "roomcast_cluster::tasks::renewal"),
-            ("roomcast::api::gate", "roomcast::api::http::auth"),
-            ("roomcast::app", "roomcast::diagnostics::exposure"),
-            ("roomcast::tokens", "roomcast::auth::tokens::provider"),
+            ("roomcast::raft::peers", "roomcast_raft::peers::port"),
+            ("roomcast_engine", "roomcast_engine::polling"),
+            ("roomcast::traces", "roomcast::traces"),
         ] {
-            let given = format!("warn,{old}=debug");
+            let given = format!("warn,{named}=debug");
             assert_eq!(level(&given, target), "debug", "{given}");
-            let other = if old == "roomcast" {
-                "hyper"
-            } else {
-                "roomcast::pubsub"
-            };
-            assert_eq!(level(&given, other), "warn", "{given}");
+            assert_eq!(level(&given, "roomcast::pubsub"), "warn", "{given}");
         }
     }
 
     #[test]
-    fn a_narrower_directive_overrides_a_translated_one() {
-        let given = "roomcast::peers=warn,roomcast::raft=debug,roomcast::raft::startup=info";
-        assert_eq!(level(given, "roomcast_raft::peers::port"), "warn");
-        assert_eq!(level(given, "roomcast_raft::startup::bootstrap"), "info");
-        assert_eq!(level(given, "roomcast_raft::group"), "debug");
+    fn a_filter_can_name_every_folder_of_the_main_crate() {
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../src");
+        for entry in std::fs::read_dir(source).unwrap().map(Result::unwrap) {
+            let name = entry.file_name().into_string().unwrap();
+            assert!(!entry.path().is_dir() || is_module(&name), "{name}");
+        }
     }
 
     #[test]

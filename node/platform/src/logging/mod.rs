@@ -2,13 +2,11 @@
 //!
 //! - `fields`: escapes the contents of log lines.
 //! - `filter`: parses the log filter.
-//! - `moved`: translates filters that name modules of earlier releases.
 //! - `output`: writes lines without waiting for their reader.
 //! - `throttle`: throttles repeated log lines.
 
 mod fields;
 mod filter;
-mod moved;
 mod output;
 mod throttle;
 
