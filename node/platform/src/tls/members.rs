@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::failure::handshake;
 use super::member_keys::MemberKeys;
 use super::member_stream::MemberStream;
-use super::mismatch::{explain, reject_plaintext};
+use super::mismatch::explain;
 use super::provider::provider;
 use super::secret::ClusterSecret;
 use super::stream::MaybeTlsStream;
@@ -25,7 +25,7 @@ use crate::edge::{self, TcpStream};
 
 /// The port's label in metrics.
 const PORT: &str = "peer";
-/// The ALPN name of HTTP/2 between nodes. Versions before 0.5.0 offer `h2`, which identifies them.
+/// The ALPN name of HTTP/2 between nodes. It differs from `h2`, so that other ports reject it.
 const PROTOCOL: &[u8] = b"roomcast";
 /// A placeholder: rustls requires a server name, but it is never checked.
 const NAME: &str = "node.invalid";
@@ -69,15 +69,12 @@ impl MemberTls {
     /// # Errors
     /// The peer is not a node of this cluster. The error names the likely cause, and the failure is
     /// counted in a metric.
-    pub async fn accept(&self, mut stream: TcpStream) -> io::Result<MemberStream> {
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<MemberStream> {
         if edge::is_simulated() {
             return Ok(MemberStream(MaybeTlsStream::Plain(stream)));
         }
         let acceptor = TlsAcceptor::from(Arc::clone(&self.server));
-        let accepted = handshake(PORT, async {
-            reject_plaintext(&mut stream).await?;
-            acceptor.accept(stream).await
-        });
+        let accepted = handshake(PORT, acceptor.accept(stream));
         let stream = accepted.await.map_err(explain)?;
         Ok(MemberStream(MaybeTlsStream::Tls(Box::new(stream.into()))))
     }

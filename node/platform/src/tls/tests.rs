@@ -206,33 +206,33 @@ fn a_short_or_guessable_secret_is_rejected_without_being_quoted() {
 }
 
 #[tokio::test]
-async fn a_peer_of_an_earlier_version_is_named_in_either_direction() {
+async fn a_peer_with_another_protocol_is_named_in_either_direction() {
     let node = MemberTls::default();
-    let assert_named = |outcome: std::io::Result<MemberStream>, cause: &str| {
+    let assert_named = |outcome: std::io::Result<MemberStream>| {
         let error = outcome.unwrap_err().to_string();
-        assert!(error.contains("0.4.0") && error.contains(cause), "{error}");
+        assert!(error.contains("not a node's peer port"), "{error}");
     };
-    // A node without TLS starts by sending its HTTP/2 settings.
+    // A server without TLS starts by sending its HTTP/2 settings.
     let (near, mut far) = connection(&listener().await).await;
     far.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
-    assert_named(node.connect(near).await, "no TLS");
+    assert_named(node.connect(near).await);
     let (mut near, far) = connection(&listener().await).await;
     near.write_all(b"PRI * HTTP/2.0").await.unwrap();
     near.shutdown().await.unwrap();
-    assert_named(node.accept(far).await, "no TLS");
+    assert_named(node.accept(far).await);
 
     let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
     let files = ca.issue().write(directory.path());
     let port = TlsPort::open("peer", "key", files, &["h2"]).unwrap();
     let (near, far) = connection(&listener().await).await;
     let (near, _) = tokio::join!(node.connect(near), port.accept(far));
-    assert_named(near, "peer certificates");
+    assert_named(near);
     let mut client = (*trust(&ca).0).clone();
     client.alpn_protocols = vec![b"h2".to_vec()];
     let client = Trust(client.into());
     let (near, far) = connection(&listener().await).await;
     let (_, far) = tokio::join!(client.secure("localhost:1", near), node.accept(far));
-    assert_named(far, "peer certificates");
+    assert_named(far);
 }
 
 #[test]
