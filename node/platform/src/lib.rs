@@ -20,7 +20,7 @@
 //! - `printable`: escapes untrusted text for terminals and the server log.
 //! - `process`: signals, the open-file limit and resource usage.
 //! - `rates`: rate limiters.
-//! - `request`: one HTTP request on a connection of its own.
+//! - `request`: one request to an API, with `https`.
 //! - `shutdown`: cancellation and tracking of tasks.
 //! - `tls`: certificates and TLS for every port.
 //! - `traces`: OpenTelemetry traces of events.

@@ -1,25 +1,21 @@
-//! Sends one HTTP/1 request on a connection of its own.
+//! Sends one request with JSON and a bearer token to an API, directly and with a timeout.
 //!
-//! The command line, readiness probes and the Kubernetes client use it. Unlike `https`, it never
-//! uses a proxy, and it connects through `edge`.
+//! The command line, readiness probes and the Kubernetes client use it.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use rustls::RootCertStore;
 use serde_json::Value;
 
-use crate::edge::TcpStream;
-use crate::tls::{MaybeTlsStream, Trust};
+use crate::https::{Client, Proxies, SendError};
+use crate::tls::Trust;
 
 /// The maximum size of a response body.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
-
-type Connection = http1::Connection<TokioIo<MaybeTlsStream>, Full<Bytes>>;
 
 /// Why a request got no complete response.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +25,8 @@ pub enum RequestError {
     Connect {
         /// The address that was called.
         address: String,
-        /// The I/O error.
-        source: std::io::Error,
+        /// The cause.
+        source: SendError,
     },
     /// The connection failed during the request.
     #[error("the request to {address} was interrupted")]
@@ -71,10 +67,9 @@ impl<'a> ApiRequest<'a> {
         }
     }
 
-    /// Builds the request for a server at this address.
-    fn into_http(self, address: &str) -> Result<Request<Full<Bytes>>, http::Error> {
+    fn into_http(self, scheme: &str, address: &str) -> Result<Request<Bytes>, http::Error> {
         let ApiRequest { path, body, token } = self;
-        let mut request = Request::builder().uri(path).header(header::HOST, address);
+        let mut request = Request::builder().uri(format!("{scheme}://{address}{path}"));
         if body.is_some() {
             request = request
                 .method(Method::POST)
@@ -84,7 +79,7 @@ impl<'a> ApiRequest<'a> {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
         let bytes = body.map_or_else(Bytes::new, |json| Bytes::from(json.to_string()));
-        request.body(Full::new(bytes))
+        request.body(bytes)
     }
 }
 
@@ -110,48 +105,45 @@ pub async fn request_trusting(
     api_request: ApiRequest<'_>,
     timeout: Duration,
 ) -> Result<(StatusCode, Bytes), RequestError> {
-    match tokio::time::timeout(timeout, exchange(address, trust, api_request)).await {
-        Ok(outcome) => outcome,
-        Err(_) => Err(RequestError::Timeout {
-            address: address.to_owned(),
-            after: timeout,
-        }),
-    }
+    let exchange = async {
+        let (head, body) = start(address, trust, api_request).await?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(|error| broken(address, error))?;
+        Ok((head.status, body.to_bytes()))
+    };
+    let outcome = tokio::time::timeout(timeout, exchange).await;
+    outcome.map_err(|_| RequestError::Timeout {
+        address: address.to_owned(),
+        after: timeout,
+    })?
 }
 
-/// Connects to the address, over TLS if `trust` is given. Returns the connection and the response,
-/// which makes progress only while the caller polls the connection.
+/// Sends a request, over TLS if `trust` is given, and waits for the head of its response. The
+/// caller applies a timeout.
 ///
 /// # Errors
-/// The connection or the TLS handshake failed, or the request is invalid.
+/// The request is invalid, or no response arrived.
 pub async fn start(
     address: &str,
     trust: Option<&Trust>,
     api_request: ApiRequest<'_>,
-) -> Result<
-    (
-        Connection,
-        impl Future<Output = hyper::Result<Response<Incoming>>> + use<>,
-    ),
-    RequestError,
-> {
-    let connected = async {
-        let stream = TcpStream::connect(address).await?;
-        match trust {
-            None => Ok(MaybeTlsStream::Plain(stream)),
-            Some(trust) => trust.secure(address, stream).await,
-        }
+) -> Result<Response<Incoming>, RequestError> {
+    let (scheme, trust) = match trust {
+        Some(trust) => ("https", Ok(trust.clone())),
+        None => ("http", Trust::of(RootCertStore::empty())),
     };
-    let stream = connected.await.map_err(|source| RequestError::Connect {
-        address: address.to_owned(),
-        source,
-    })?;
-    let handshake = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| broken(address, error))?;
-    let request = api_request.into_http(address);
+    let trust = trust.map_err(|error| broken(address, error))?;
+    let request = api_request.into_http(scheme, address);
     let request = request.map_err(|error| broken(address, error))?;
-    let response = async move { sender.send_request(request).await };
-    Ok((connection, response))
+    let client = Client::trusting(trust, Proxies::none(), None);
+    let response = client.send(request).await;
+    response.map_err(|source| match source.is_unreachable {
+        true => RequestError::Connect {
+            address: address.to_owned(),
+            source,
+        },
+        false => broken(address, source),
+    })
 }
 
 /// The error for a connection that failed during a request.
@@ -162,37 +154,5 @@ pub fn broken(
     RequestError::Broken {
         address: address.to_owned(),
         source: source.into(),
-    }
-}
-
-async fn exchange(
-    address: &str,
-    trust: Option<&Trust>,
-    api_request: ApiRequest<'_>,
-) -> Result<(StatusCode, Bytes), RequestError> {
-    let broken = |source: Box<dyn std::error::Error + Send + Sync>| broken(address, source);
-    let (connection, response) = start(address, trust, api_request).await?;
-    let receiving = async {
-        let response = response.await?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX)
-            .collect()
-            .await?;
-        Ok((status, body.to_bytes()))
-    };
-    // The connection is polled here instead of in its own task, so it ends with this request.
-    tokio::pin!(connection, receiving);
-    let mut driving = true;
-    loop {
-        tokio::select! {
-            biased;
-            outcome = &mut receiving => return outcome.map_err(broken),
-            ended = &mut connection, if driving => {
-                driving = false;
-                if let Err(error) = ended {
-                    return Err(broken(error.into()));
-                }
-            }
-        }
     }
 }

@@ -27,11 +27,15 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    pub(super) fn new(tls: Arc<ClientConfig>, proxies: Arc<Proxies>, timeout: Duration) -> Self {
+    pub(super) fn new(
+        tls: Arc<ClientConfig>,
+        proxies: Arc<Proxies>,
+        timeout: Option<Duration>,
+    ) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(timeout));
+        tcp.set_connect_timeout(timeout);
         Self { tcp, tls, proxies }
     }
 

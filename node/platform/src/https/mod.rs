@@ -1,4 +1,7 @@
-//! The client for HTTP and HTTPS requests to external servers.
+//! The client for all outgoing HTTP and HTTPS requests: `hyper_util`'s pool, with `hyper_rustls`.
+//!
+//! `reqwest` wraps the same crates, but cannot bound a connection's read buffer. With that bound,
+//! large responses of webhooks stay within the memory limit (see `BUFFER_BYTES_MAX`).
 //!
 //! - `proxies`: selects the proxy for a URL from the environment.
 //! - `connector`: opens connections, directly or through a proxy.
@@ -10,6 +13,7 @@ mod proxies;
 mod tests;
 mod url;
 
+use std::error::Error;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -39,7 +43,8 @@ const AGENT: &str = concat!("roomcast/", env!("CARGO_PKG_VERSION"));
 const BUFFER_BYTES_MAX: usize = 32 * 1024;
 
 /// Why a request got no response.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct SendError {
     /// Names the causes, and contains no credentials.
     pub message: String,
@@ -79,7 +84,15 @@ impl Client {
                 .map_err(|problem| io::Error::other(format!("`{}` {problem}", path.display())))?,
             None => RootCertStore::empty(),
         };
-        let Trust(tls) = Trust::system_and(roots, needs_tls).map_err(io::Error::other)?;
+        let trust = Trust::system_and(roots, needs_tls).map_err(io::Error::other)?;
+        Ok(Self::trusting(trust, proxies, Some(connect_timeout)))
+    }
+
+    pub(crate) fn trusting(
+        Trust(tls): Trust,
+        proxies: Proxies,
+        connect_timeout: Option<Duration>,
+    ) -> Self {
         let proxies = Arc::new(proxies);
         let connector = Connector::new(Arc::clone(&tls), Arc::clone(&proxies), connect_timeout);
         let http = legacy::Client::builder(TokioExecutor::new())
@@ -87,7 +100,7 @@ impl Client {
             .pool_idle_timeout(limits::WEBHOOK_IDLE_TIMEOUT)
             .http1_max_buf_size(BUFFER_BYTES_MAX)
             .build(HttpsConnector::from((connector, tls)));
-        Ok(Self { http, proxies })
+        Self { http, proxies }
     }
 
     /// Sends a request. A user and password in its URL are sent as Basic authentication.
@@ -110,14 +123,16 @@ impl Client {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
         let response = self.http.request(request.map(Full::new)).await;
-        response.map_err(|error| SendError {
-            is_unreachable: error.is_connect(),
-            message: match with_causes(&error) {
-                causes if causes.contains("UnknownIssuer") => {
-                    format!("{causes} (the certificate is not from a trusted CA)")
-                }
-                causes => causes,
-            },
+        response.map_err(|error| {
+            // The client's own message only says at which step it failed.
+            let mut message = with_causes(error.source().unwrap_or(&error));
+            if message.contains("UnknownIssuer") {
+                message += " (the certificate is not from a trusted CA)";
+            }
+            SendError {
+                message,
+                is_unreachable: error.is_connect(),
+            }
         })
     }
 

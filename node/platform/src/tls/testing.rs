@@ -1,11 +1,16 @@
 //! Generates certificates for tests.
 
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
+use rustls::pki_types::ServerName;
+use tokio_rustls::TlsConnector;
 
 use super::members::key_pairs;
-use super::{CertificateFiles, ClusterSecret, MaybeTlsStream, MemberStream};
+use super::{CertificateFiles, ClusterSecret, MaybeTlsStream, MemberStream, Trust};
+use crate::edge::TcpStream;
 
 /// A certificate authority.
 pub struct Authority {
@@ -94,4 +99,15 @@ pub fn proved_secret(stream: &MemberStream, secrets: &ClusterSecret) -> Option<u
     let shown = stream.get_ref().1.peer_certificates()?;
     let pairs = key_pairs(secrets).unwrap();
     pairs.iter().position(|pair| pair.cert == shown)
+}
+
+impl Trust {
+    /// Performs the client handshake on a connection to `address` (`HOST:PORT`).
+    pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<MaybeTlsStream> {
+        let (host, _) = address.rsplit_once(':').unwrap();
+        let name = ServerName::try_from(host.to_owned()).unwrap();
+        let connector = TlsConnector::from(Arc::clone(&self.0));
+        let stream = connector.connect(name, stream).await?;
+        Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
+    }
 }

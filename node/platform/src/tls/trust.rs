@@ -1,17 +1,12 @@
 //! Client TLS for all outgoing HTTP requests.
 
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
-use tokio_rustls::TlsConnector;
 
 use super::certificate::roots;
 use super::provider::provider;
-use super::stream::MaybeTlsStream;
-use crate::edge::TcpStream;
 
 /// A set of trusted CAs. The server's host name is verified against its certificate.
 #[derive(Clone)]
@@ -50,22 +45,12 @@ impl Trust {
         }
     }
 
-    fn of(roots: RootCertStore) -> Result<Self, String> {
+    pub(crate) fn of(roots: RootCertStore) -> Result<Self, String> {
         let config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self(Arc::new(config)))
-    }
-
-    /// Performs the client handshake on a connection to `address` (`HOST:PORT`).
-    pub async fn secure(&self, address: &str, stream: TcpStream) -> io::Result<MaybeTlsStream> {
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let connector = TlsConnector::from(Arc::clone(&self.0));
-        let stream = connector.connect(name, stream).await?;
-        Ok(MaybeTlsStream::Tls(Box::new(stream.into())))
     }
 }

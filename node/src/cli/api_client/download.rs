@@ -6,7 +6,6 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use roomcast_platform::edge;
 use roomcast_platform::request::{ApiRequest, RequestError, broken, start};
 use roomcast_platform::tls::Trust;
 use tokio::time::timeout;
@@ -29,13 +28,7 @@ impl Download {
         request: ApiRequest<'_>,
         idle_timeout: Duration,
     ) -> Result<Self, RequestError> {
-        let started = async {
-            let (connection, response) = start(address, trust, request).await?;
-            // The connection task ends when the response is complete or dropped.
-            edge::spawn(connection);
-            response.await.map_err(|error| broken(address, error))
-        };
-        let response = timeout(idle_timeout, started).await;
+        let response = timeout(idle_timeout, start(address, trust, request)).await;
         let response = response.map_err(|_| timed_out(address, idle_timeout))??;
         Ok(Self {
             address: address.to_owned(),
