@@ -1,16 +1,18 @@
-//! Parses the PROXY protocol header, which a TCP load balancer sends before the client's bytes.
-//! The header is optional. Versions 1 (text) and 2 (binary) are recognised by their signatures.
+//! Reads the optional PROXY protocol header, which a TCP load balancer sends before the client's
+//! bytes. `ppp` parses versions 1 (text) and 2 (binary). This module takes exactly the header from
+//! the socket, so that HTTP and TLS need no buffer in front of them.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use ppp::{v1, v2};
 use roomcast_platform::edge::TcpStream;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_types::limits;
 use tokio::io::AsyncReadExt;
 
-const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
+const SIGNATURE: &[u8] = v2::PROTOCOL_PREFIX;
 /// The signature, then version and command, family and transport, and the length.
 const HEAD_BYTES: usize = 16;
 const TEXT_SIGNATURE: &[u8] = b"PROXY ";
@@ -19,6 +21,9 @@ const HTTP_STARTS: [&[u8]; 3] = [b"PROXY /", b"PROXY *", b"PROXY http"];
 const TEXT_BYTES_MAX: usize = 107;
 /// How often, and at which interval, an incomplete signature of version 1 is looked at.
 const PEEKS: (u32, Duration) = (20, Duration::from_millis(50));
+
+const MALFORMED: &str = "the header of version 2 is malformed";
+const NOT_TCP: &str = "the client does not use TCP";
 
 #[derive(Debug, Clone, Copy)]
 enum Version {
@@ -33,16 +38,8 @@ pub(super) enum Sender {
     Untrusted,
 }
 
-/// The client address that a header reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Reported {
-    Client(SocketAddr),
-    /// No address: the connection is a health check, or the proxy does not know the address.
-    Unknown,
-}
-
 /// Consumes a PROXY header, if the connection starts with one, and returns the client's address.
-/// The caller applies a timeout.
+/// A proxy's health check has none. The caller applies a timeout.
 ///
 /// # Errors
 /// The header is invalid or its sender is not trusted.
@@ -55,17 +52,14 @@ pub(super) async fn take(stream: &mut TcpStream, sender: Sender) -> io::Result<O
             "the sender's address is not in trusted-proxies",
         ));
     }
-    let reported = match version {
-        Version::Text => take_text(stream).await?,
-        Version::Binary => take_binary(stream).await?,
+    let client = match version {
+        Version::Text => client_in_text(&take_text(stream).await?),
+        Version::Binary => client_in_binary(&take_binary(stream).await?),
     };
-    Ok(match reported {
-        Reported::Client(address) => Some(address),
-        Reported::Unknown => None,
-    })
+    client.map_err(invalid_header)
 }
 
-async fn take_text(stream: &mut TcpStream) -> io::Result<Reported> {
+async fn take_text(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let (mut line, mut length) = ([0; TEXT_BYTES_MAX], 0);
     while length < TEXT_BYTES_MAX {
         // Peek first, because the bytes after the line belong to HTTP or TLS.
@@ -76,38 +70,23 @@ async fn take_text(stream: &mut TcpStream) -> io::Result<Reported> {
         let count = end.map_or(count.max(1), |end| end + 1);
         length += stream.read_exact(&mut rest[..count]).await?;
         if end.is_some() {
-            return read_text(&line[..length])
-                .ok_or_else(|| invalid_header("the line of version 1 is malformed"));
+            return Ok(line[..length].to_vec());
         }
     }
     Err(invalid_header("the header is too long"))
 }
 
-fn read_text(line: &[u8]) -> Option<Reported> {
-    let line = str::from_utf8(line).ok()?.strip_suffix("\r\n")?;
-    match line.split(' ').collect::<Vec<_>>()[..] {
-        [_, "UNKNOWN", ..] => Some(Reported::Unknown),
-        [_, "TCP4" | "TCP6", source, _, port, _] => {
-            let client = SocketAddr::new(source.parse().ok()?, port.parse().ok()?);
-            Some(Reported::Client(client))
+async fn take_binary(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut header = vec![0; HEAD_BYTES];
+    stream.read_exact(&mut header).await?;
+    if let Err(v2::ParseError::Partial(_, length)) = v2::Header::try_from(&*header) {
+        if length > limits::PROXY_HEADER_BYTES_MAX {
+            return Err(invalid_header("the header is too long"));
         }
-        _ => None,
+        header.resize(HEAD_BYTES + length, 0);
+        stream.read_exact(&mut header[HEAD_BYTES..]).await?;
     }
-}
-
-async fn take_binary(stream: &mut TcpStream) -> io::Result<Reported> {
-    let mut head = [0; HEAD_BYTES];
-    stream.read_exact(&mut head).await?;
-    if !head.starts_with(SIGNATURE) {
-        return Err(invalid_header("the signature is invalid"));
-    }
-    let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
-    if length > limits::PROXY_HEADER_BYTES_MAX {
-        return Err(invalid_header("the header is too long"));
-    }
-    let mut rest = vec![0; length];
-    stream.read_exact(&mut rest).await?;
-    read([head[12], head[13]], &rest).map_err(invalid_header)
+    Ok(header)
 }
 
 /// Peeks for a signature without consuming bytes that belong to HTTP or TLS.
@@ -129,30 +108,24 @@ async fn peek_version(stream: &TcpStream) -> io::Result<Option<Version>> {
     Ok(None)
 }
 
-/// Parses the two bytes after the signature and the address block.
-fn read([version, family]: [u8; 2], rest: &[u8]) -> Result<Reported, &'static str> {
-    match version {
-        0x20 => return Ok(Reported::Unknown),
-        0x21 => {}
-        _ => return Err("the version or command is unknown"),
-    }
-    let port = |at: usize| Some(u16::from_be_bytes([*rest.get(at)?, *rest.get(at + 1)?]));
-    let client = match family {
-        // Unspecified, or a Unix socket on the proxy's machine.
-        0x00 | 0x31 => return Ok(Reported::Unknown),
-        0x11 => rest
-            .first_chunk::<4>()
-            .zip(port(8).filter(|_| rest.len() >= 12))
-            .map(|(address, port)| (Ipv4Addr::from(*address), port).into()),
-        0x21 => rest
-            .first_chunk::<16>()
-            .zip(port(32).filter(|_| rest.len() >= 36))
-            .map(|(address, port)| (Ipv6Addr::from(*address), port).into()),
-        _ => return Err("the address family is not TCP over IPv4 or IPv6"),
-    };
-    client
-        .map(Reported::Client)
-        .ok_or("the address is truncated")
+fn client_in_text(line: &[u8]) -> Result<Option<SocketAddr>, &'static str> {
+    let header = v1::Header::try_from(line).map_err(|_| "the line of version 1 is malformed")?;
+    Ok(match header.addresses {
+        v1::Addresses::Tcp4(it) => Some((it.source_address, it.source_port).into()),
+        v1::Addresses::Tcp6(it) => Some((it.source_address, it.source_port).into()),
+        v1::Addresses::Unknown => None,
+    })
+}
+
+fn client_in_binary(header: &[u8]) -> Result<Option<SocketAddr>, &'static str> {
+    let header = v2::Header::try_from(header).map_err(|_| MALFORMED)?;
+    Ok(match header.addresses {
+        _ if header.command == v2::Command::Local => None,
+        _ if header.protocol == v2::Protocol::Datagram => return Err(NOT_TCP),
+        v2::Addresses::IPv4(it) => Some((it.source_address, it.source_port).into()),
+        v2::Addresses::IPv6(it) => Some((it.source_address, it.source_port).into()),
+        v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
+    })
 }
 
 fn invalid_header(what: &'static str) -> io::Error {
@@ -178,29 +151,26 @@ mod tests {
 
     #[test]
     fn a_proxy_header_yields_a_client_address_or_none_or_an_error() {
-        let ipv4 = Reported::Client("1.2.3.4:4660".parse().unwrap());
-        let ipv6 = Reported::Client("[2001:db8::7]:4660".parse().unwrap());
+        let ipv4 = Some("1.2.3.4:4660".parse().unwrap());
+        let ipv6 = Some("[2001:db8::7]:4660".parse().unwrap());
         // Further fields may follow the addresses.
         let longer = [IPV4, &[4, 0, 1, 0]].concat();
         for (kind, rest, reported) in [
             ([0x21, 0x11], IPV4, Ok(ipv4)),
             ([0x21, 0x11], &longer[..], Ok(ipv4)),
             ([0x21, 0x21], IPV6, Ok(ipv6)),
-            ([0x20, 0x00], &[], Ok(Reported::Unknown)),
-            ([0x20, 0x11], IPV4, Ok(Reported::Unknown)),
-            ([0x21, 0x00], &[], Ok(Reported::Unknown)),
-            ([0x21, 0x31], &[0; 216], Ok(Reported::Unknown)),
-            ([0x21, 0x11], &IPV4[..11], Err("the address is truncated")),
-            ([0x21, 0x21], IPV4, Err("the address is truncated")),
-            (
-                [0x21, 0x12],
-                IPV4,
-                Err("the address family is not TCP over IPv4 or IPv6"),
-            ),
-            ([0x22, 0x11], IPV4, Err("the version or command is unknown")),
-            ([0x11, 0x11], IPV4, Err("the version or command is unknown")),
+            ([0x20, 0x00], &[], Ok(None)),
+            ([0x20, 0x11], IPV4, Ok(None)),
+            ([0x21, 0x00], &[], Ok(None)),
+            ([0x21, 0x31], &[0; 216], Ok(None)),
+            ([0x21, 0x11], &IPV4[..11], Err(MALFORMED)),
+            ([0x21, 0x21], IPV4, Err(MALFORMED)),
+            ([0x21, 0x12], IPV4, Err(NOT_TCP)),
+            ([0x22, 0x11], IPV4, Err(MALFORMED)),
+            ([0x11, 0x11], IPV4, Err(MALFORMED)),
         ] {
-            assert_eq!(read(kind, rest), reported, "{kind:x?}");
+            let header = [SIGNATURE, &kind, &(rest.len() as u16).to_be_bytes(), rest].concat();
+            assert_eq!(client_in_binary(&header), reported, "{kind:x?}");
         }
     }
 
@@ -253,7 +223,7 @@ mod tests {
                 length = mutator.number(length);
             }
             let length = (length as u16).to_be_bytes();
-            let header = [&SIGNATURE[..], &[0x21, family], &length, &block, b"GET /"].concat();
+            let header = [SIGNATURE, &[0x21, family], &length, &block, b"GET /"].concat();
             let sent = match mutator.below(6) {
                 0 => mutator.bytes(b"PROXY TCP4 1.2.3.4 127.0.0.1 4660 80\r\nGET /"),
                 1 | 2 => mutator.bytes(&header),

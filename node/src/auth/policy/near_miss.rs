@@ -84,20 +84,7 @@ fn has_loose_separator(name: &str) -> bool {
 /// include real names, such as `content`.
 pub(super) fn resembled_key(room: &str) -> Option<&'static str> {
     let room = room.trim().to_lowercase();
-    let is_close = |key: &&str| {
-        let pairs = room.bytes().zip(key.bytes());
-        let same = pairs.take_while(|(typed, meant)| typed == meant).count();
-        match (&room.as_bytes()[same..], &key.as_bytes()[same..]) {
-            ([a, b, typed @ ..], [c, d, meant @ ..]) if (a, b, typed) == (d, c, meant) => true,
-            (typed, meant) => [(0, 0), (1, 0), (0, 1), (1, 1)]
-                .iter()
-                .any(|&(extra, missing)| {
-                    typed
-                        .get(extra..)
-                        .is_some_and(|rest| Some(rest) == meant.get(missing..))
-                }),
-        }
-    };
+    let is_close = |key: &&str| strsim::osa_distance(&room, key) <= 1;
     [CONNECT, SUBSCRIBERS]
         .into_iter()
         .find(is_close)
