@@ -1,7 +1,8 @@
 //! Token buckets, which limit a rate for one client or per key.
 //!
-//! Callers pass in the current time. Idle keys are forgotten, so a flood of new keys cannot exhaust
-//! memory.
+//! Unlike those of `governor`, they bound the number of their keys without a periodic task, so a
+//! flood of new keys cannot exhaust memory. Callers pass in the time, so tests and the simulation
+//! control it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
@@ -44,14 +45,12 @@ impl Rate {
     }
 
     /// Returns a fraction of the rate, of at least one per second.
-    #[doc(hidden)]
     #[must_use]
     pub const fn divided_by(self, divisor: u64) -> Self {
         Self::per_second(self.count.get() / divisor).at_once(self.burst)
     }
 
     /// Returns a multiple of the rate.
-    #[doc(hidden)]
     #[must_use]
     pub const fn times(self, factor: u64) -> Self {
         Self::per_second(self.count.get().saturating_mul(factor)).at_once(self.burst)
@@ -103,7 +102,6 @@ impl Bucket {
 }
 
 /// Which requests get the tokens of a scarce rate.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
     /// Gets the whole rate, however many requests with a low priority there are.
@@ -190,7 +188,6 @@ impl Buckets {
     ///
     /// # Errors
     /// The time until a token will be available.
-    #[doc(hidden)]
     pub fn try_take_as(
         &self,
         priority: Priority,
@@ -212,7 +209,6 @@ impl Buckets {
     }
 
     /// Like [`Self::is_calm`], for requests with a priority.
-    #[doc(hidden)]
     pub fn is_calm_for(&self, priority: Priority, key: impl Hash, now: Instant) -> bool {
         let key = self.hasher.hash_one(key);
         let shard = self.shards[key as usize % SHARDS].lock();

@@ -61,8 +61,6 @@ pub(crate) use addresses::{network_of, user_at};
 pub use bundle::{BundleError, ClientBundle};
 pub use compression::Compression;
 pub use cors::Cors;
-#[doc(hidden)]
-pub use port as client_port;
 pub use port::{ClientPort, ClientPortParts};
 pub use roomcast_platform::tls::TlsPort;
 pub use settings::{ENGINE_PATH, HttpSettings};

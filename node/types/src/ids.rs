@@ -37,7 +37,6 @@ impl Position {
     }
 
     /// Returns the position directly before this one, or [`Self::ZERO`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn previous(self) -> Self {
         match (self.index, self.op) {
@@ -48,7 +47,6 @@ impl Position {
     }
 
     /// Returns the position directly after this one, or [`Self::MAX`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn next(self) -> Self {
         match (self.index, self.op) {

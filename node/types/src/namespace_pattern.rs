@@ -59,7 +59,6 @@ impl NamespacePattern {
     }
 
     /// Whether this is a plain name, without a wildcard.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_name(&self) -> bool {
         !self.0.contains('*')

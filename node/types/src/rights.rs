@@ -19,33 +19,24 @@ pub struct Rights(u8);
 
 impl Rights {
     /// Join the room.
-    #[doc(hidden)]
     pub const JOIN: Self = Self(1 << 0);
     /// Publish to the room.
-    #[doc(hidden)]
     pub const PUBLISH: Self = Self(1 << 1);
     /// List the room's members.
-    #[doc(hidden)]
     pub const MEMBERS: Self = Self(1 << 2);
     /// Read the room's history.
-    #[doc(hidden)]
     pub const HISTORY: Self = Self(1 << 3);
     /// Subscribe to changes in the room's membership.
-    #[doc(hidden)]
     pub const PRESENCE: Self = Self(1 << 4);
     /// The client joins the room automatically when it connects, and cannot leave it.
-    #[doc(hidden)]
     pub const JOINED: Self = Self(1 << 5);
     /// See who published an event.
-    #[doc(hidden)]
     pub const SENDER: Self = Self(1 << 6);
     /// Publish volatile events to the room.
-    #[doc(hidden)]
     pub const SIGNAL: Self = Self(1 << 7);
 
     /// Parses the rights in a token. An unknown right, perhaps of a later version, does not
     /// invalidate the others.
-    #[doc(hidden)]
     pub fn parse_known(words: &str) -> Self {
         let known = words
             .split(is_separator)
@@ -54,14 +45,12 @@ impl Rights {
     }
 
     /// Whether the set contains all of `other`.
-    #[doc(hidden)]
     pub const fn contains(self, other: Self) -> bool {
         self.0 & other.0 == other.0
     }
 
     /// Like `contains`, but [`Self::JOINED`] implies [`Self::JOIN`], and [`Self::PUBLISH`] implies
     /// [`Self::SIGNAL`].
-    #[doc(hidden)]
     pub const fn allow(mut self, wanted: Self) -> bool {
         if self.may_be_in() {
             self = self.and(Self::JOIN);
@@ -95,7 +84,6 @@ impl Rights {
     }
 
     /// Whether these rights allow a client to publish some events.
-    #[doc(hidden)]
     pub const fn may_send(self) -> bool {
         self.contains(Self::PUBLISH) || self.contains(Self::SIGNAL)
     }

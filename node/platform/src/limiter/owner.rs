@@ -54,7 +54,6 @@ copied_owners! {
     NamespaceKey = "Namespace",
     Customer = "Customer",
     ApiToken = "Token name",
-    u64 = "Any key of the released `rates::Places`",
 }
 
 /// The owners below are hashes, so that a permit needs no allocation. All nodes compute the same

@@ -68,7 +68,6 @@ impl TlsPort {
     ///
     /// # Errors
     /// A file is invalid, or handshakes with the certificate would fail.
-    #[doc(hidden)]
     pub fn verify(files: &CertificateFiles) -> Result<(), String> {
         load(files, &[], &ReloadGuard::strict()).map(drop)
     }

@@ -2,9 +2,7 @@
 
 /// The highest log index, term or other counter. No cluster counts this far, and adding to such a
 /// number cannot overflow.
-#[doc(hidden)]
 pub const COUNTER_MAX: u64 = 1 << 62;
 /// The most Raft groups. It is far above the range of the setting `groups`, and bounds the memory
 /// that a number in a file or in a message can make a node allocate.
-#[doc(hidden)]
 pub const GROUPS_MAX: u32 = 1 << 16;

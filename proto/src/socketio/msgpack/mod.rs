@@ -10,6 +10,9 @@
 //! Each packet is one binary message: a map of `type`, `nsp`, `data` and `id`, with binary
 //! arguments inline. Inside the server, an event has the same form as with the JSON parser: JSON
 //! text with placeholders, plus attachments.
+//!
+//! The conversion goes item by item. A library such as `rmpv` would first build a tree of values,
+//! which hostile input can make many times as large as its message.
 
 pub(super) mod decode;
 pub(super) mod encode;
