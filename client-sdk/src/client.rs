@@ -109,25 +109,11 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].
-    #[doc(hidden)]
     pub fn new<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
-        Self::with_tls(endpoints, options, Tls::new())
-    }
-
-    /// Like [`Client::new`], for servers with certificates from a private authority.
-    ///
-    /// # Errors
-    /// See [`Client::new`].
-    #[doc(hidden)]
-    pub fn with_tls<E: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = E>,
-        options: ClientOptions,
-        tls: Tls,
-    ) -> Result<Self, ClientError> {
-        Self::builder(endpoints).options(options).tls(tls).build()
+        Self::builder(endpoints).options(options).build()
     }
 
     /// Starts to configure a client. An endpoint is any node or load balancer, as
@@ -144,13 +130,15 @@ impl Client {
 
     /// Creates the socket for a namespace and starts connecting it.
     ///
+    /// Unlike a [`Subscription`](crate::Subscription), its [`Inbox`] joins no rooms and reports no
+    /// gaps: it yields events and changes of the state as they arrive.
+    ///
     /// A client has one socket per namespace. After [`Socket::disconnect`], use [`Socket::connect`]
     /// to connect it again.
     ///
     /// # Errors
     /// [`ClientError::Namespace`], [`ClientError::NamespaceInUse`], [`ClientError::AuthNotObject`],
     /// [`ClientError::Closed`].
-    #[doc(hidden)]
     pub fn socket(
         &self,
         namespace: &str,
@@ -164,7 +152,6 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::socket`].
-    #[doc(hidden)]
     pub fn socket_as(
         &self,
         auth: Auth,
@@ -236,19 +223,7 @@ impl Client {
         self.handle.shared.negotiated.transport()
     }
 
-    /// Uses `endpoint` for the next connection attempt only.
-    ///
-    /// # Errors
-    /// [`ClientError::Endpoint`].
-    #[doc(hidden)]
-    pub async fn connect_next(&self, endpoint: &str) -> Result<(), ClientError> {
-        let endpoint = endpoint.parse()?;
-        self.command(Action::ConnectNext(endpoint)).await;
-        Ok(())
-    }
-
     /// The error of the most recent failed connection attempt, if any.
-    #[doc(hidden)]
     pub fn last_error(&self) -> Option<String> {
         self.handle.shared.last_error.lock().clone()
     }
@@ -261,27 +236,10 @@ impl Client {
             drop(is_done.await);
         }
     }
-}
 
-// Fault injection, for testing applications that use this client.
-impl Client {
-    /// Drops the connection without a close handshake, and reconnects as after any loss.
-    #[doc(hidden)]
+    /// Drops the connection without a close handshake, and reconnects as after any loss. Use it to
+    /// test how an application recovers.
     pub async fn cut(&self) {
         self.command(Action::Cut).await;
-    }
-
-    /// Stops reading and writing but keeps the TCP connection open. Both sides see a network that
-    /// drops all packets. The client detects this by its ping timeout.
-    #[doc(hidden)]
-    pub async fn stall(&self) {
-        self.command(Action::Stall).await;
-    }
-
-    /// Like [`Client::stall`], but reconnects without waiting for the ping timeout. The server sees
-    /// the client return while its old connection still looks alive.
-    #[doc(hidden)]
-    pub async fn abandon(&self) {
-        self.command(Action::Abandon).await;
     }
 }

@@ -123,8 +123,6 @@ pub(crate) struct EndpointList {
     order: EndpointOrder,
     /// The index tried last.
     last: Option<usize>,
-    /// Overrides the order for the next attempt only.
-    forced: Option<Endpoint>,
 }
 
 impl EndpointList {
@@ -137,25 +135,11 @@ impl EndpointList {
             endpoints,
             order,
             last: None,
-            forced: None,
         })
-    }
-
-    pub(crate) fn is_forced(&self) -> bool {
-        self.forced.is_some()
-    }
-
-    /// Makes `endpoint` the next one, once; it need not be in the list.
-    pub(crate) fn force(&mut self, endpoint: Endpoint) {
-        self.forced = Some(endpoint);
     }
 
     /// The endpoint of the next attempt. `random` is uniform in `[0, 1)`.
     pub(crate) fn next_endpoint(&mut self, random: f64) -> Endpoint {
-        if let Some(endpoint) = self.forced.take() {
-            self.last = self.endpoints.iter().position(|known| *known == endpoint);
-            return endpoint;
-        }
         let count = self.endpoints.len();
         let index = match (self.order, self.last) {
             (EndpointOrder::RoundRobin, None) => 0,
@@ -245,16 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn round_robin_visits_all_and_continues_after_a_forced_one() {
+    fn round_robin_visits_all() {
         let mut list = list(EndpointOrder::RoundRobin, 3);
         let mut port = || list.next_endpoint(0.9).authority().to_owned();
         assert_eq!(
             [port(), port(), port(), port()],
             ["n0:9000", "n1:9001", "n2:9002", "n0:9000"]
         );
-        list.force("ws://n1:9001".parse().unwrap());
-        let mut port = || list.next_endpoint(0.9).authority().to_owned();
-        assert_eq!([port(), port()], ["n1:9001", "n2:9002"]);
     }
 
     #[test]

@@ -26,6 +26,7 @@
 //! - [`Auth`]: fixed or refreshed credentials.
 //! - [`Socket`]: the sending side of a namespace, and its [`ConnectionState`].
 //! - [`Subscription`] and [`Handlers`]: the receiving side, as a stream or as typed functions.
+//! - [`Inbox`]: the receiving side without rooms and gaps, from [`Client::socket`].
 //! - [`OffsetStore`]: continues a subscription after a restart.
 //! - [`Pubsub`]: rooms, publishing, history and [`Presence`] on the server's built-in handler.
 
@@ -56,18 +57,14 @@ pub use backoff::BackoffOptions;
 pub use client::{Client, ClientBuilder};
 pub use endpoint::{Endpoint, EndpointOrder};
 pub use error::{AckError, ClientError, ConnectError, EmitError, RenewError};
-pub use event::{Args, Event, Responder};
-#[doc(hidden)]
-pub use event::{Notice, ResumeToken};
+pub use event::{Args, Event, Notice, Responder, ResumeToken};
 pub use offset::Offset;
 pub use options::{Acknowledgement, ClientOptions, SocketOptions};
 pub use pubsub::{
     ErrorCode, History, HistoryQuery, JoinOptions, Joined, LoggedEvent, Member, Members,
     MembersQuery, Presence, PresenceMember, Publish, Published, Pubsub, PubsubError,
 };
-#[doc(hidden)]
-pub use socket::Inbox;
-pub use socket::{AckPending, Socket};
+pub use socket::{AckPending, Inbox, Socket};
 pub use state::{Connected, ConnectionState, DisconnectReason, ResumeReport};
 pub use subscription::{
     Checkpoint, FileStore, Gap, HandlerResult, Handlers, Message, OffsetStore, Subscription,

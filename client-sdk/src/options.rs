@@ -77,7 +77,6 @@ pub struct SocketOptions {
     /// When an event counts as handled.
     pub acknowledgement: Acknowledgement,
     /// A session to resume, from an earlier connection or process.
-    #[doc(hidden)]
     pub resume: Option<ResumeToken>,
     /// The maximum number of events in the inbox. At the limit, the client stops reading for all of
     /// its namespaces until the application takes an event.

@@ -138,14 +138,12 @@ impl Socket {
     /// Marks everything up to `offset` as handled, so that the next resume starts there. Use it
     /// with [`Acknowledgement::Manual`](crate::Acknowledgement::Manual). This call is local;
     /// [`Pubsub::ack`](crate::Pubsub::ack) notifies the server.
-    #[doc(hidden)]
     pub fn acknowledge(&self, offset: &str) {
         self.core.acknowledge(offset);
     }
 
     /// The token that resumes this session from another connection or process. `None` before the
     /// first CONNECT and without recovery.
-    #[doc(hidden)]
     pub fn resume_token(&self) -> Option<ResumeToken> {
         self.core.resume_token()
     }

@@ -104,6 +104,9 @@ pub enum DisconnectReason {
     /// An event probably exceeds a limit in `ClientOptions`. The socket keeps its session, but does
     /// not reconnect automatically.
     Undecodable(String),
+    /// The node is older than this crate needs. The text names both versions. The socket keeps its
+    /// session and its unsent events, but does not reconnect automatically.
+    VersionMismatch(String),
 }
 
 impl DisconnectReason {
@@ -116,6 +119,7 @@ impl DisconnectReason {
                 | Self::TakenOver
                 | Self::Excluded(_)
                 | Self::Undecodable(_)
+                | Self::VersionMismatch(_)
         )
     }
 }
@@ -136,6 +140,7 @@ impl fmt::Display for DisconnectReason {
             Self::Excluded(reason) => write!(f, "io server disconnect ({reason})"),
             Self::NamespaceMoving => f.write_str("the namespace is moving to another cluster"),
             Self::Undecodable(error) => write!(f, "an event cannot be decoded ({error})"),
+            Self::VersionMismatch(problem) => f.write_str(problem),
             Self::Cut => f.write_str("cut"),
             Self::TakenOver => f.write_str("taken over by a client with the same subscriber name"),
         }

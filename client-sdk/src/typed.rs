@@ -19,7 +19,7 @@ pub struct Meta {
     /// for [`JoinOptions::after`](crate::JoinOptions::after).
     pub offset: Option<String>,
     /// The server's timestamp in Unix milliseconds. A stored event has the same value in the
-    /// history. `None` if the server is older than version 0.3.0.
+    /// history.
     pub at: Option<u64>,
     /// The target rooms that this socket is in. Empty for an event to the whole namespace.
     pub rooms: Vec<String>,
@@ -27,8 +27,7 @@ pub struct Meta {
     pub origin: String,
     /// The publishing socket, if the receiver has the `sender` permission.
     pub sender: Option<Sender>,
-    /// False for an event that is in no history, such as a volatile one. An earlier version of the
-    /// server does not report this.
+    /// False for an event that is in no history, such as a volatile one.
     #[serde(default = "is_stored_by_default")]
     pub stored: bool,
 }
@@ -104,9 +103,8 @@ impl Event {
     /// Removes the metadata from the end of the arguments.
     ///
     /// Call this once, and only if the socket has `"meta": true` in its `auth`. Otherwise the last
-    /// argument is the publisher's. A [`Subscription`](crate::Subscription) does both for you.
-    #[doc(hidden)]
-    pub fn take_meta(&mut self) -> Option<Meta> {
+    /// argument is the publisher's.
+    pub(crate) fn take_meta(&mut self) -> Option<Meta> {
         let meta = Meta::deserialize(self.args.last()?).ok()?;
         self.args.pop();
         Some(meta)

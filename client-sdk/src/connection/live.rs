@@ -18,8 +18,6 @@ pub(crate) struct OpenTransport {
     pub(crate) reader: Reader,
     pub(crate) write_half: WriteHalf,
     pub(crate) heartbeat: Heartbeat,
-    /// Set by `Client::stall`: the transport is neither read nor written.
-    pub(crate) is_stalled: bool,
     pub(crate) endpoint: String,
     /// Whether any namespace has connected on this transport.
     pub(crate) has_connected: bool,
@@ -42,7 +40,6 @@ impl OpenTransport {
             reader: transport.0,
             write_half: WriteHalf::new(transport.1, transport.2),
             heartbeat: Heartbeat::new(open, Instant::now()),
-            is_stalled: false,
             endpoint,
             has_connected: false,
             assembler: Assembler::new(event_bytes_max),
@@ -76,11 +73,8 @@ impl OpenTransport {
     pub(crate) async fn next(&mut self, sockets: &Sockets) -> Incoming {
         let has_backlog = self.write_half.has_backlog();
         let is_inbox_full = sockets.iter().any(|core| core.is_inbox_full());
-        let may_read = !self.is_stalled && !has_backlog && !is_inbox_full;
-        let may_write = !self.is_stalled;
-        // While reading is paused, a ping may be waiting unread, so the timeout does not apply. A
-        // stalled transport is the exception, because its purpose is to time out.
-        let may_expire = may_read || self.is_stalled;
+        let may_read = !has_backlog && !is_inbox_full;
+        // While reading is paused, a ping may be waiting unread, so the timeout does not apply.
         let deadline = self.heartbeat.deadline();
         let write = async {
             match self.write_half.flush(sockets).await {
@@ -90,13 +84,13 @@ impl OpenTransport {
             }
         };
         tokio::select! { biased;
-            incoming = write, if may_write => incoming,
+            incoming = write => incoming,
             message = self.reader.next(), if may_read => match message {
                 Some(Ok(message)) => Incoming::Message(message),
                 Some(Err(error)) => Incoming::Failed(error),
                 None => Incoming::Failed(TransportError::end()),
             },
-            () = tokio::time::sleep_until(deadline), if may_expire => Incoming::PingTimeout,
+            () = tokio::time::sleep_until(deadline), if may_read => Incoming::PingTimeout,
         }
     }
 

@@ -1,7 +1,7 @@
 //! The connection task's main loop: wait until a socket needs a transport, open one, serve it, and
 //! repeat.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,17 +13,15 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::auth::RetryPolicy;
 use crate::backoff::{Backoff, with_jitter};
 use crate::connection::live::{Incoming, OpenTransport};
-use crate::connection::write_half::{Sockets, WriteHalf};
+use crate::connection::write_half::Sockets;
 use crate::endpoint::{Endpoint, EndpointList};
 use crate::options::ClientOptions;
 use crate::socket_core::SocketCore;
 use crate::state::DisconnectReason;
-use crate::transport::{Connector, Negotiated, Opened, Reader, TransportError};
+use crate::transport::{Connector, Negotiated, Opened, TransportError};
 
 /// How long a closing client keeps writing queued packets.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of abandoned transports kept open. The oldest is dropped first.
-const ABANDONED_MAX: usize = 64;
 
 /// Keeps the connection task alive.
 #[derive(Debug)]
@@ -61,12 +59,6 @@ pub(crate) struct Command {
 pub(crate) enum Action {
     /// Drop the transport without a close handshake.
     Cut,
-    /// Stop reading and writing, keep the transport open.
-    Stall,
-    /// Keep the transport open but unread, and continue with a new one.
-    Abandon,
-    /// Try this endpoint next.
-    ConnectNext(Endpoint),
     /// Leave all namespaces and end.
     Close,
     /// End without leaving the namespaces.
@@ -89,8 +81,6 @@ enum Shutdown {
 enum Ended {
     /// The transport was lost.
     Lost(DisconnectReason),
-    /// The application abandoned the transport, which must stay open.
-    Abandoned,
     /// No socket needs the transport any more.
     Unused,
     /// The connection task is ending.
@@ -110,8 +100,6 @@ pub(crate) struct Connection {
     is_delayed: bool,
     /// The start and length of the pause that `Retry-After` has requested, by authority.
     retry_after: BTreeMap<String, (Instant, Duration)>,
-    /// Half-open transports.
-    abandoned: VecDeque<(Reader, WriteHalf)>,
 }
 
 impl Connection {
@@ -131,7 +119,6 @@ impl Connection {
             commands,
             is_delayed: false,
             retry_after: BTreeMap::new(),
-            abandoned: VecDeque::new(),
         }
     }
 
@@ -152,10 +139,6 @@ impl Connection {
                 Ended::Lost(reason) => {
                     live.write_half.requeue_unsent(&self.sockets());
                     self.on_lost(&reason);
-                }
-                Ended::Abandoned => {
-                    self.on_lost(&DisconnectReason::Cut);
-                    self.keep_abandoned(live);
                 }
                 Ended::Unused => self.close_gracefully(live).await,
                 Ended::Shutdown(shutdown) => {
@@ -187,7 +170,7 @@ impl Connection {
                 return Ok(());
             }
             tokio::select! { biased;
-                command = self.commands.recv() => { self.apply_command(command)?; }
+                command = self.commands.recv() => apply(command, &shared)?,
                 () = shared.wake.notified() => {}
             }
         }
@@ -217,21 +200,14 @@ impl Connection {
     /// Makes one connection attempt, which a command from the application can abort.
     async fn attempt(&mut self, endpoint: &Endpoint) -> Result<Opened, Shutdown> {
         let opening = timeout(self.options.connect_timeout, self.connector.open(endpoint));
-        tokio::pin!(opening);
-        loop {
-            tokio::select! { biased;
-                command = self.commands.recv() => {
-                    match apply_command(&mut self.endpoints, command)? {
-                        Some(TransportAction::Drop | TransportAction::Abandon) => {
-                            return Ok(Err(TransportError::Failed("cut".to_owned())));
-                        }
-                        Some(TransportAction::Stall) | None => {}
-                    }
-                }
-                outcome = &mut opening => {
-                    let elapsed = |_| TransportError::Failed("timed out".to_owned());
-                    return Ok(outcome.map_err(elapsed).and_then(|opened| opened));
-                }
+        tokio::select! { biased;
+            command = self.commands.recv() => {
+                apply(command, &self.shared)?;
+                Ok(Err(TransportError::Failed("cut".to_owned())))
+            }
+            outcome = opening => {
+                let elapsed = |_| TransportError::Failed("timed out".to_owned());
+                Ok(outcome.map_err(elapsed).and_then(|opened| opened))
             }
         }
     }
@@ -260,12 +236,9 @@ impl Connection {
             let delay = self.backoff.next_delay(rand::random());
             self.pause(delay).await?;
         }
-        let mut endpoint = self.endpoints.next_endpoint(rand::random());
-        while let Some((since, delay)) = self.retry_after.remove(endpoint.authority()) {
+        let endpoint = self.endpoints.next_endpoint(rand::random());
+        if let Some((since, delay)) = self.retry_after.remove(endpoint.authority()) {
             self.pause(delay.saturating_sub(since.elapsed())).await?;
-            if self.endpoints.is_forced() {
-                endpoint = self.endpoints.next_endpoint(rand::random());
-            }
         }
         Ok(endpoint)
     }
@@ -275,7 +248,7 @@ impl Connection {
         tokio::pin!(pause);
         loop {
             tokio::select! { biased;
-                command = self.commands.recv() => { self.apply_command(command)?; }
+                command = self.commands.recv() => apply(command, &self.shared)?,
                 () = &mut pause => return Ok(()),
             }
         }
@@ -295,12 +268,9 @@ impl Connection {
             }
             live.connect_wanted(&sockets);
             let incoming = tokio::select! { biased;
-                command = self.commands.recv() => match self.apply_command(command) {
-                    Ok(None) => continue,
-                    Ok(Some(TransportAction::Stall)) => { live.is_stalled = true; continue; }
-                    Ok(Some(TransportAction::Drop)) => return Ended::Lost(DisconnectReason::Cut),
-                    Ok(Some(TransportAction::Abandon)) => return Ended::Abandoned,
-                    Err(shutdown) => return Ended::Shutdown(shutdown),
+                command = self.commands.recv() => return match apply(command, &shared) {
+                    Ok(()) => Ended::Lost(DisconnectReason::Cut),
+                    Err(shutdown) => Ended::Shutdown(shutdown),
                 },
                 incoming = live.next(&sockets) => incoming,
                 () = shared.wake.notified() => continue,
@@ -327,45 +297,22 @@ impl Connection {
         }
     }
 
-    fn keep_abandoned(&mut self, live: OpenTransport) {
-        if self.abandoned.len() == ABANDONED_MAX {
-            self.abandoned.pop_front();
-        }
-        self.abandoned.push_back((live.reader, live.write_half));
-    }
-
     /// Writes what is queued and closes the transport, within a bounded time.
     async fn close_gracefully(&mut self, mut live: OpenTransport) {
         let sockets = self.sockets();
-        if !live.is_stalled {
-            let closing = async {
-                live.flush(&sockets).await?;
-                live.close().await
-            };
-            match timeout(CLOSE_TIMEOUT, closing).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => tracing::debug!(%error, "close handshake failed"),
-                Err(_elapsed) => tracing::debug!("closed before all queued packets were written"),
-            }
+        let closing = async {
+            live.flush(&sockets).await?;
+            live.close().await
+        };
+        match timeout(CLOSE_TIMEOUT, closing).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::debug!(%error, "close handshake failed"),
+            Err(_elapsed) => tracing::debug!("closed before all queued packets were written"),
         }
         self.is_delayed = false;
         for socket in sockets {
             socket.on_transport_lost(&DisconnectReason::ClientDisconnect);
         }
-    }
-
-    fn apply_command(
-        &mut self,
-        command: Option<Command>,
-    ) -> Result<Option<TransportAction>, Shutdown> {
-        let shared = self.shared.clone();
-        let step = apply_command(&mut self.endpoints, command);
-        if let Err(Shutdown::Closed(_)) = step {
-            for socket in shared.sockets.lock().iter() {
-                socket.leave();
-            }
-        }
-        step
     }
 }
 
@@ -374,38 +321,23 @@ fn is_wanted(sockets: &Sockets) -> bool {
     sockets.iter().any(|socket| socket.is_active())
 }
 
-/// The effect of a command on the open transport.
-#[derive(Debug, PartialEq, Eq)]
-enum TransportAction {
-    /// The transport is dropped.
-    Drop,
-    /// The transport stays open, and nothing is read or written.
-    Stall,
-    /// The transport is abandoned but stays open.
-    Abandon,
-}
-
-/// Applies a command and returns its effect on the transport. The caller ignores that effect if no
-/// transport is open.
-fn apply_command(
-    endpoints: &mut EndpointList,
-    command: Option<Command>,
-) -> Result<Option<TransportAction>, Shutdown> {
+/// Applies a command. Unless the task must end, the caller drops its transport, if it has one.
+fn apply(command: Option<Command>, shared: &Shared) -> Result<(), Shutdown> {
     let Some(Command { action, done }) = command else {
         return Err(Shutdown::Dropped);
     };
-    let step = match action {
-        Action::Cut => Some(TransportAction::Drop),
-        Action::Stall => Some(TransportAction::Stall),
-        Action::Abandon => Some(TransportAction::Abandon),
-        Action::ConnectNext(endpoint) => {
-            endpoints.force(endpoint);
-            None
+    match action {
+        Action::Cut => {
+            // The caller may have stopped waiting.
+            done.send(()).ok();
+            Ok(())
         }
-        Action::Close => return Err(Shutdown::Closed(done)),
-        Action::Suspend => return Err(Shutdown::Suspended(done)),
-    };
-    // The caller may have stopped waiting.
-    done.send(()).ok();
-    Ok(step)
+        Action::Close => {
+            for socket in shared.sockets.lock().iter() {
+                socket.leave();
+            }
+            Err(Shutdown::Closed(done))
+        }
+        Action::Suspend => Err(Shutdown::Suspended(done)),
+    }
 }

@@ -40,7 +40,7 @@ impl JoinOptions {
         self
     }
 
-    /// Omits unused options, which older nodes reject.
+    /// Omits unused options. Without any, the request has no second argument.
     pub(super) fn to_json(&self) -> Option<Value> {
         let options = [
             ("after", self.after.clone().map(Value::from)),

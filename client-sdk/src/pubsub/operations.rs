@@ -61,20 +61,6 @@ impl Pubsub {
         self.request("join", Args::from(room)).await?.offset()
     }
 
-    /// Joins rooms, and replays their retained events after the offset `after` before the live
-    /// ones. It needs the `history` permission.
-    ///
-    /// # Errors
-    /// See [`Pubsub::join`].
-    #[doc(hidden)]
-    pub async fn join_after<R: Into<String>>(
-        &self,
-        rooms: impl IntoIterator<Item = R>,
-        after: &str,
-    ) -> Result<Joined, PubsubError> {
-        self.join_with(rooms, JoinOptions::new().after(after)).await
-    }
-
     /// Joins rooms with a starting point or a room token, for the current session.
     ///
     /// # Errors
@@ -95,7 +81,7 @@ impl Pubsub {
         rooms: &[String],
         options: &JoinOptions,
     ) -> (Result<Joined, PubsubError>, Option<Duration>) {
-        // Older nodes accept only a single name.
+        // A backend's own handler of `join` gets one room as a string, as from the other SDKs.
         let mut args = match rooms {
             [room] => vec![json!(room)],
             rooms => vec![json!(rooms)],
@@ -176,7 +162,6 @@ impl Pubsub {
     ///
     /// # Errors
     /// See [`Pubsub::join`].
-    #[doc(hidden)]
     pub async fn ack(&self, offset: &str) -> Result<(), PubsubError> {
         self.request("ack", Args::from(offset)).await?;
         Ok(())

@@ -126,8 +126,7 @@ impl Pubsub {
         tracing::warn!(namespace, cause, "a publish is delayed, and is retried");
     }
 
-    /// Sends a request once. Also returns the server's retry time, because the released
-    /// [`PubsubError`] cannot gain a field.
+    /// Sends a request once. Also returns the server's retry time, which a [`PubsubError`] lacks.
     pub(super) async fn attempt(
         &self,
         session: Option<SessionNumber>,

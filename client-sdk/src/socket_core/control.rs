@@ -51,7 +51,7 @@ impl SocketCore {
         };
         match name {
             // CONNECT already had the verdict. This event also shows whether the server appends
-            // metadata. Older nodes let clients publish the name, but no client knows the pid.
+            // metadata. The API can publish the name too, but does not know the pid.
             "roomcast:session" if body["pid"].as_str() == state.resume.pid() => {
                 state.has_meta = args.len() > 1;
                 let is_loss = body["reason"] == "limit" || body["reason"] == "dropped";
@@ -73,7 +73,7 @@ impl SocketCore {
                     state.clock_skew_s = at / 1000.0 - local_time_s();
                 }
                 if let Some(user) = &mut state.user {
-                    user.read_session(args);
+                    user.read_session(body);
                 }
                 self.readable.wake();
             }

@@ -3,24 +3,17 @@
 //! Later sessions need a replay, which only `join` offers.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Map, Value};
-use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::resume::SessionNumber;
 use crate::socket_core::state::SocketCore;
 
 /// The node's limit. With more rooms, the CONNECT names none.
 const ROOMS_MAX: usize = 1000;
-/// A CONNECT names no rooms if it would be larger. Earlier nodes retain only 16 KiB of `auth`.
+/// A CONNECT names no rooms if it would be larger. A node's handlers get at most 16 KiB of `auth`.
 const CONNECT_BYTES_MAX: usize = 8 << 10;
-/// How long the server's CONNECT waits for `roomcast:session`, which other servers never send.
-/// After that, the subscription sends a `join`.
-const SESSION_WAIT: Duration = Duration::from_millis(50);
 
 /// The rooms in which a session has started.
 pub(crate) struct Grant {
@@ -35,16 +28,13 @@ pub(crate) struct Grant {
 #[derive(Default)]
 pub(super) struct FirstRooms {
     wanted: Vec<String>,
-    /// Whether the pending CONNECT has named them.
-    pub(super) are_named: bool,
-    pub(super) timer: Option<AbortOnDropHandle<()>>,
     pub(super) grant: Option<Grant>,
 }
 
 impl FirstRooms {
     /// Encodes a CONNECT, with the rooms if they fit.
     pub(super) fn connect(
-        &mut self,
+        &self,
         auth: &Map<String, Value>,
         max_payload: usize,
         encode: impl Fn(&Map<String, Value>) -> Bytes,
@@ -55,8 +45,6 @@ impl FirstRooms {
             encode(&auth)
         });
         let with_rooms = with_rooms.filter(|it| it.len() <= max_payload.min(CONNECT_BYTES_MAX));
-        self.are_named = with_rooms.is_some();
-        self.timer = None;
         with_rooms.unwrap_or_else(|| encode(auth))
     }
 
@@ -79,17 +67,5 @@ impl SocketCore {
     pub(crate) fn take_grant(&self, session: SessionNumber) -> Option<Grant> {
         let grant = &mut self.lock().first_rooms.grant;
         grant.take_if(|it| it.session == session)
-    }
-
-    /// Applies the server's CONNECT after [`SESSION_WAIT`], unless an event has done that.
-    pub(super) fn finish_connect_later(self: &Arc<Self>) -> AbortOnDropHandle<()> {
-        let socket = Arc::downgrade(self);
-        AbortOnDropHandle::new(tokio::spawn(async move {
-            sleep(SESSION_WAIT).await;
-            if let Some(socket) = socket.upgrade() {
-                socket.finish_connect(&mut socket.lock());
-                socket.wake.notify_one();
-            }
-        }))
     }
 }

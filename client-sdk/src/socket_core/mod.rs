@@ -8,6 +8,7 @@
 //! - [`first_rooms`]: names a subscription's rooms in the CONNECT.
 //! - [`undecodable`]: ends the retries of an event that cannot be decoded.
 //! - [`user`]: notices that the provider has returned another user.
+//! - [`version`]: notices that a node is too old.
 //!
 //! Every phase change is a method here. The task only decides when to call it.
 
@@ -19,5 +20,6 @@ mod state;
 mod task;
 mod undecodable;
 mod user;
+mod version;
 
 pub(crate) use state::{SocketCore, SocketParts};

@@ -97,6 +97,9 @@ pub(super) struct State {
     pub(super) is_logging_in: bool,
     /// The response to the pending CONNECT, while it waits for `roomcast:session`.
     pub(super) accepted: Option<Accepted>,
+    /// Whether a node's next event is its `roomcast:session`, because the CONNECT has asked for
+    /// metadata.
+    pub(super) expects_session: bool,
     /// The rooms in which the first session should start.
     pub(super) first_rooms: FirstRooms,
     /// The number of seconds by which the server's clock is ahead.
@@ -165,6 +168,7 @@ impl SocketCore {
             user_since: 0,
             is_logging_in: false,
             accepted: None,
+            expects_session: false,
             first_rooms: FirstRooms::default(),
             clock_skew_s: 0.0,
             connection: 0,

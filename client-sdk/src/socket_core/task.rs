@@ -2,9 +2,12 @@
 //! incoming ones.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Map, Value};
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::auth::Credentials;
 use crate::error::AckError;
@@ -13,8 +16,13 @@ use crate::inbox::Entry;
 use crate::outgoing::{Outgoing, OutgoingKind};
 use crate::socket_core::state::{Phase, SocketCore, State, after_leave};
 use crate::socket_core::user::{Accepted, User};
+use crate::socket_core::version::describe_mismatch;
 use crate::state::{Connected, ConnectionState, DisconnectReason};
 use crate::wire;
+
+/// How long the server's CONNECT waits for `roomcast:session`, which other servers never send. A
+/// node sends both together, so only other servers cost this time.
+const SESSION_WAIT: Duration = Duration::from_millis(50);
 
 /// The connection task's side.
 impl SocketCore {
@@ -61,6 +69,7 @@ impl SocketCore {
         };
         state.next_user = User::of(&auth);
         state.accepted = None;
+        state.expects_session = auth.get("meta") == Some(&Value::Bool(true));
         let in_inbox = state.inbox.offsets(state.resume.session());
         let (pid, offset) = state.resume.request(in_inbox);
         let encode = |auth: &_| wire::connect(&self.namespace, auth, pid, offset);
@@ -168,29 +177,32 @@ impl SocketCore {
         state.accepted = Some(Accepted {
             reply,
             endpoint: endpoint.to_owned(),
-            was_pinged: false,
+            _timer: (state.expects_session && !awaits_hash).then(|| self.finish_connect_later()),
         });
-        if state.first_rooms.are_named {
-            state.first_rooms.timer = Some(self.finish_connect_later());
-        } else if !awaits_hash {
+        if !state.expects_session {
             self.finish_connect(state);
         }
         Ok(())
     }
 
-    /// Stops waiting for `roomcast:session` at the second ping. Version 0.1.0 does not send it.
     pub(crate) fn on_ping(&self) {
-        let state = &mut *self.lock();
-        state.decode_failures.on_ping();
-        if let Some(accepted) = &mut state.accepted
-            && std::mem::replace(&mut accepted.was_pinged, true)
-        {
-            self.finish_connect(state);
-        }
+        self.lock().decode_failures.on_ping();
+    }
+
+    /// Applies the server's CONNECT after [`SESSION_WAIT`], unless an event has done that.
+    fn finish_connect_later(self: &Arc<Self>) -> AbortOnDropHandle<()> {
+        let socket = Arc::downgrade(self);
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            sleep(SESSION_WAIT).await;
+            if let Some(socket) = socket.upgrade() {
+                socket.finish_connect(&mut socket.lock());
+                socket.wake.notify_one();
+            }
+        }))
     }
 
     /// Applies the server's CONNECT, after its user is known.
-    pub(super) fn finish_connect(&self, state: &mut State) {
+    fn finish_connect(&self, state: &mut State) {
         let (
             Some(Accepted {
                 mut reply,
@@ -210,7 +222,6 @@ impl SocketCore {
         state.id = Some(reply.sid.clone());
         state.connection += 1;
         state.first_rooms.stop();
-        state.first_rooms.timer = None;
         state.has_meta = false;
         state.resumed_rooms.take_if(|_| !recovered);
         state.server_reason = DisconnectReason::ServerDisconnect;
@@ -242,9 +253,9 @@ impl SocketCore {
     ) -> Result<(), String> {
         let (name, mut args) = wire::event_parts(data).ok_or("event without a name")?;
         let state = &mut *self.lock();
-        if state.accepted.is_some() {
-            if name == "roomcast:session" {
-                state.next_user.read_session(&args);
+        if state.accepted.is_some() || state.phase == Phase::Connected {
+            if std::mem::take(&mut state.expects_session) && name == "roomcast:session" {
+                self.check_session(state, &args)?;
             }
             self.finish_connect(state);
         }
@@ -283,6 +294,24 @@ impl SocketCore {
         };
         state.inbox.push_event(event, data, mark, state.has_meta);
         self.readable.wake();
+        Ok(())
+    }
+
+    /// Reads the version and the user from a connection's first event.
+    ///
+    /// After a mismatch, the error drops the transport. A DISCONNECT would end the session, and an
+    /// open transport would confirm events that the application never gets.
+    fn check_session(&self, state: &mut State, args: &[Value]) -> Result<(), String> {
+        if let Some(problem) = describe_mismatch(args) {
+            state.accepted = None;
+            let reason = DisconnectReason::VersionMismatch(problem.clone());
+            state.on_lost(Phase::Idle, reason);
+            self.readable.wake();
+            return Err(problem);
+        }
+        if let Some(session) = args.first() {
+            state.next_user.read_session(session);
+        }
         Ok(())
     }
 

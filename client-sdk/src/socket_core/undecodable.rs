@@ -1,8 +1,8 @@
 //! Notices that every resume replays an event that the client cannot decode.
 //!
-//! The client cannot skip the event, because its offset is unreadable too. From version 0.4.0 on,
-//! the server sends a ping before it tries such an event again, and then reports a gap in its
-//! place. With any other server, the socket stops.
+//! The client cannot skip the event, because its offset is unreadable too. A node sends a ping
+//! before it tries such an event again, and then reports a gap in its place. With any other server,
+//! the socket stops.
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@
 //! `other_identity`, then `identity_hash` in `roomcast:session`, and then the token's `sub`.
 
 use serde_json::{Map, Value};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::auth::claim;
 use crate::socket_core::state::State;
@@ -16,7 +17,7 @@ pub(super) type Login = u64;
 /// What the client knows about the user of one connection.
 #[derive(Default)]
 pub(super) struct User {
-    /// The node's `identity_hash`, which is null for a guest. `None` if the node has not said.
+    /// The node's `identity_hash`, which is null for a guest. `None` without `roomcast:session`.
     pub(super) hash: Option<Value>,
     /// The token's unverified `sub`.
     subject: Option<String>,
@@ -38,13 +39,9 @@ impl User {
         }
     }
 
-    /// Reads the arguments of `roomcast:session`. Nodes before 0.3.0 send neither a hash nor `at`.
-    pub(super) fn read_session(&mut self, args: &[Value]) {
-        if let [session, meta, ..] = args
-            && meta["at"].is_u64()
-        {
-            self.hash = Some(session["identity_hash"].clone());
-        }
+    /// Reads the first argument of `roomcast:session`.
+    pub(super) fn read_session(&mut self, session: &Value) {
+        self.hash = Some(session["identity_hash"].clone());
     }
 
     /// Whether the new session of `reply` belongs to another user.
@@ -58,12 +55,12 @@ impl User {
     }
 }
 
-/// The server's CONNECT. It takes effect after the user has been checked.
+/// The server's CONNECT. It takes effect after the version and the user have been checked.
 pub(super) struct Accepted {
     pub(super) reply: ConnectReply,
     pub(super) endpoint: String,
-    /// Whether a ping has arrived since.
-    pub(super) was_pinged: bool,
+    /// Ends the wait for `roomcast:session`, unless the check needs that event.
+    pub(super) _timer: Option<AbortOnDropHandle<()>>,
 }
 
 impl State {

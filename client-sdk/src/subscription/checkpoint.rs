@@ -224,7 +224,7 @@ impl Checkpoint {
     }
 }
 
-/// The serialized form. The names and the order of its fields are released.
+/// The serialized form. Applications store it, so the names and the order of its fields are fixed.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Checkpoint")]
 struct Stored {

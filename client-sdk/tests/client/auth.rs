@@ -86,7 +86,10 @@ async fn a_provider_that_fails_in_any_way_is_asked_again_and_the_application_see
         connect_timeout: Duration::from_millis(300),
         ..hasty()
     };
-    let client = Client::new([server.url()], options).unwrap();
+    let client = Client::builder([server.url()])
+        .options(options)
+        .build()
+        .unwrap();
     let count = AtomicU32::new(0);
     let auth = Auth::fresh(move || {
         let number = count.fetch_add(1, Ordering::Relaxed);
@@ -200,7 +203,10 @@ async fn headers_of_the_handshake_can_be_changed_for_the_next_one() {
         headers: vec![(AUTHORIZATION, HeaderValue::from_static("Bearer a"))],
         ..hasty()
     };
-    let client = Client::new([server.url()], options).unwrap();
+    let client = Client::builder([server.url()])
+        .options(options)
+        .build()
+        .unwrap();
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
     let peer = server.accept_connect("40", REPLY).await;
     assert_eq!(peer.headers[AUTHORIZATION], "Bearer a");

@@ -22,7 +22,10 @@ async fn namespaces_share_one_connection_and_each_sends_its_own_auth() {
         query: vec![("recovery".to_owned(), "1".to_owned())],
         ..hasty()
     };
-    let client = Client::new([server.url()], options).unwrap();
+    let client = Client::builder([server.url()])
+        .options(options)
+        .build()
+        .unwrap();
     let auth = SocketOptions {
         auth: json!({"token": "t"}),
         subscriber: Some("s".to_owned()),
@@ -63,9 +66,9 @@ async fn namespaces_share_one_connection_and_each_sends_its_own_auth() {
 #[tokio::test]
 async fn invalid_namespaces_endpoints_and_auth_are_rejected_immediately() {
     let none: [&str; 0] = [];
-    let refused = Client::new(none, ClientOptions::default()).unwrap_err();
+    let refused = Client::builder(none).build().unwrap_err();
     assert_eq!(refused, ClientError::NoEndpoint);
-    let client = Client::new(["ws://127.0.0.1:1"], ClientOptions::default()).unwrap();
+    let client = Client::builder(["ws://127.0.0.1:1"]).build().unwrap();
     for namespace in ["chat", "/a,b", "/a?b", ""] {
         let refused = client
             .socket(namespace, SocketOptions::default())

@@ -1,7 +1,8 @@
 //! Tests that no event blocks the client silently.
 
-use roomcast_client::{Client, ClientOptions, DisconnectReason, HistoryQuery, SocketOptions};
+use roomcast_client::{Client, ClientOptions, DisconnectReason, HistoryQuery, Meta, SocketOptions};
 use roomcast_proto::socketio::tree::RESERVED_KEY;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fake::*;
@@ -22,7 +23,8 @@ async fn the_reserved_key_of_serde_json_is_ordinary_text() {
         peer.send(&format!("42{}", json!(["chat", value, meta, "o1"])))
             .await;
         let mut chat = event(&mut inbox).await;
-        let sender = chat.take_meta().unwrap().sender.unwrap();
+        let meta = Meta::deserialize(&chat.args.pop().unwrap()).unwrap();
+        let sender = meta.sender.unwrap();
         assert_eq!([&chat.args[0], &sender.data], [&value; 2]);
         assert!(chat.decode::<(Value,)>().is_err() && sender.decode_data::<Value>().is_err());
 
@@ -49,7 +51,10 @@ async fn a_socket_stops_after_three_failures_without_progress() {
             message_bytes_max: 1000,
             ..hasty()
         };
-        let client = Client::new([server.url()], options).unwrap();
+        let client = Client::builder([server.url()])
+            .options(options)
+            .build()
+            .unwrap();
         let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
         for attempt in 1..=6 {
             let mut peer = server.accept().await;

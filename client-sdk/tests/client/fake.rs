@@ -181,6 +181,15 @@ impl Peer {
         soon("a send", self.socket.send(message)).await.unwrap();
     }
 
+    /// Sends packets in one write, as a node does.
+    pub(crate) async fn send_together(&mut self, texts: &[&str]) {
+        for text in texts {
+            let message = Message::text((*text).to_owned());
+            soon("a send", self.socket.feed(message)).await.unwrap();
+        }
+        soon("a flush", self.socket.flush()).await.unwrap();
+    }
+
     pub(crate) async fn send_binary(&mut self, bytes: &'static [u8]) {
         let message = Message::Binary(Bytes::from_static(bytes));
         soon("a send", self.socket.send(message)).await.unwrap();
@@ -302,7 +311,10 @@ pub(crate) fn hasty() -> ClientOptions {
 
 /// A client of one server.
 pub(crate) fn client_of(server: &FakeServer) -> Client {
-    Client::new([server.url()], hasty()).unwrap()
+    Client::builder([server.url()])
+        .options(hasty())
+        .build()
+        .unwrap()
 }
 
 pub(crate) async fn connected(inbox: &mut Inbox) -> Connected {

@@ -15,7 +15,7 @@ fn subscribe(client: &Client) -> roomcast_client::SubscriptionBuilder {
 }
 
 async fn grant(peer: &mut Peer, rooms: &[&str]) {
-    let session = json!({"pid": "p", "rooms": rooms, "offset": "e.1.0"});
+    let session = json!({"pid": "p", "rooms": rooms, "offset": "e.1.0", "version": "0.5"});
     let packet = format!(r#"42["roomcast:session",{session},{NOTICE},"e.0.0"]"#);
     peer.send(&packet).await;
 }

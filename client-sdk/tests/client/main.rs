@@ -13,3 +13,4 @@ mod reconnect;
 mod resume;
 mod subscription;
 mod tls;
+mod version;

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use roomcast_client::{
-    AckError, Args, Client, DisconnectReason, EmitError, EndpointOrder, SocketOptions,
-};
+use roomcast_client::{AckError, Args, Client, DisconnectReason, EmitError, SocketOptions};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
@@ -24,7 +22,10 @@ async fn the_client_reconnects_to_the_next_reachable_endpoint() {
     let dead = FakeServer::start().await;
     let dead_url = dead.url();
     drop(dead);
-    let client = Client::new([first.url(), dead_url, second.url()], hasty()).unwrap();
+    let client = Client::builder([first.url(), dead_url, second.url()])
+        .options(hasty())
+        .build()
+        .unwrap();
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
     let peer = first.accept_connect("40", REPLY).await;
     connected(&mut inbox).await;
@@ -41,23 +42,6 @@ async fn the_client_reconnects_to_the_next_reachable_endpoint() {
     assert_eq!(reason.to_string(), "transport close");
     first.accept_connect(RESUME, REPLY).await;
     connected(&mut inbox).await;
-}
-
-#[tokio::test]
-async fn connect_next_chooses_the_endpoint_once() {
-    let (first, second) = (FakeServer::start().await, FakeServer::start().await);
-    let options = roomcast_client::ClientOptions {
-        order: EndpointOrder::Random,
-        ..hasty()
-    };
-    let client = Client::new([first.url()], options).unwrap();
-    client.connect_next(&second.url()).await.unwrap();
-    let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
-    second.accept_connect("40", REPLY).await;
-    connected(&mut inbox).await;
-    client.cut().await;
-    first.accept_connect(RESUME, REPLY).await;
-    assert!(client.connect_next("ftp://a").await.is_err());
 }
 
 #[tokio::test]
@@ -87,50 +71,6 @@ async fn the_client_responds_to_pings_and_disconnects_on_ping_timeout() {
     assert!(silence < Duration::from_secs(2), "{silence:?}");
     peer.expect_drop().await;
     server.accept_connect(RESUME, REPLY).await;
-}
-
-#[tokio::test]
-async fn a_stalled_connection_is_silent_until_its_ping_timeout() {
-    steady_clock();
-    let server = FakeServer::start().await;
-    let client = client_of(&server);
-    let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
-    let mut peer = server.accept_with(IMPATIENT).await;
-    peer.expect("40").await;
-    peer.send(REPLY).await;
-    connected(&mut inbox).await;
-    client.stall().await;
-    peer.send("2").await;
-    peer.send(r#"42["e","e.1.0"]"#).await;
-    socket.emit("kept", "back").unwrap();
-    peer.expect_silence().await;
-    assert_eq!(
-        disconnected(&mut inbox).await,
-        DisconnectReason::PingTimeout
-    );
-    // The stalled connection neither read the event nor wrote the emit.
-    let mut peer = server.accept_connect(RESUME, REPLY).await;
-    peer.expect(r#"42["kept","back"]"#).await;
-}
-
-#[tokio::test]
-async fn an_abandoned_connection_stays_open_after_the_client_reconnects() {
-    let server = FakeServer::start().await;
-    let client = client_of(&server);
-    let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
-    let mut old = server.accept_connect("40", REPLY).await;
-    connected(&mut inbox).await;
-    client.abandon().await;
-    let mut new = server.accept_connect(RESUME, REPLY).await;
-    assert_eq!(disconnected(&mut inbox).await, DisconnectReason::Cut);
-    assert!(connected(&mut inbox).await.recovered);
-    old.send(r#"42["nobody","reads this"]"#).await;
-    old.expect_silence().await;
-    socket.emit("on", "the new one").unwrap();
-    new.expect(r#"42["on","the new one"]"#).await;
-    expect_no_notice(&mut inbox).await;
-    drop((client, socket, inbox));
-    old.expect_drop().await;
 }
 
 #[tokio::test]
@@ -203,7 +143,10 @@ async fn retry_after_is_respected_when_there_is_no_other_endpoint() {
 #[tokio::test]
 async fn retry_after_applies_to_each_endpoint_separately() {
     let (first, second) = (FakeServer::start().await, FakeServer::start().await);
-    let client = Client::new([first.url(), second.url()], hasty()).unwrap();
+    let client = Client::builder([first.url(), second.url()])
+        .options(hasty())
+        .build()
+        .unwrap();
     let started = Instant::now();
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
     for (server, seconds) in [(&first, 1), (&second, 3600)] {
@@ -224,7 +167,10 @@ async fn a_connection_attempt_to_a_silent_server_times_out() {
         connect_timeout: Duration::from_millis(100),
         ..hasty()
     };
-    let client = Client::new([silent.url(), server.url()], options).unwrap();
+    let client = Client::builder([silent.url(), server.url()])
+        .options(options)
+        .build()
+        .unwrap();
     let (_socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
     let _held = silent.accept_tcp().await;
     server.accept_connect("40", REPLY).await;

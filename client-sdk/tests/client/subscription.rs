@@ -26,7 +26,7 @@ pub(crate) async fn accept(server: &FakeServer, connect: &str, pid: &str) -> Pee
     let reply = format!(r#"40{{"sid":"s","pid":"{pid}"}}"#);
     let mut peer = server.accept_connect(connect, &reply).await;
     peer.send(&format!(
-        r#"42["roomcast:session",{{"pid":"{pid}"}},{NOTICE},"e.0.0"]"#
+        r#"42["roomcast:session",{{"pid":"{pid}","version":"0.5"}},{NOTICE},"e.0.0"]"#
     ))
     .await;
     peer
@@ -360,8 +360,10 @@ async fn a_subscription_resumes_after_a_move_and_reports_a_removal_that_it_has_m
         peer.expect(&resume("p", "e.2.0")).await;
     }
     peer.send(r#"40{"sid":"s","pid":"p"}"#).await;
-    peer.send(&notice(r#""roomcast:session",{"pid":"p","rooms":[]}"#))
-        .await;
+    peer.send(&notice(
+        r#""roomcast:session",{"pid":"p","rooms":[],"version":"0.5"}"#,
+    ))
+    .await;
     let joined = r#"431[{"ok":true,"offset":"e.2.0","complete":true}]"#;
     peer.exchange(r#"421["join","r",{"after":"e.2.0"}]"#, joined)
         .await;
@@ -370,21 +372,14 @@ async fn a_subscription_resumes_after_a_move_and_reports_a_removal_that_it_has_m
 
 #[tokio::test]
 async fn a_new_session_sends_nothing_until_the_node_has_named_its_user() {
-    let session = |pid: &str, hash: Option<&str>, at: Option<u64>| {
-        let body = json!({"pid": pid, "identity_hash": hash});
+    let session = |pid: &str, hash: Option<&str>| {
+        let body = json!({"pid": pid, "identity_hash": hash, "version": "0.5"});
         format!(
             "42{}",
-            json!(["roomcast:session", body, {"at": at}, "e.0.0"])
+            json!(["roomcast:session", body, {"at": 1}, "e.0.0"])
         )
     };
-    for (packets, is_same) in [
-        (vec![session("q", Some("ada"), Some(1))], true),
-        (vec![session("q", Some("bob"), Some(1))], false),
-        // A guest, and nodes of the versions 0.2.0 and 0.1.0.
-        (vec![session("q", None, Some(1))], false),
-        (vec![session("q", None, None)], true),
-        (vec!["2".to_owned(); 2], true),
-    ] {
+    for (hash, is_same) in [(Some("ada"), true), (Some("bob"), false), (None, false)] {
         let server = FakeServer::start().await;
         let client = client_of(&server);
         let auth = Auth::fresh(|| future::ready(Ok::<_, Infallible>(json!({}))));
@@ -392,7 +387,7 @@ async fn a_new_session_sends_nothing_until_the_node_has_named_its_user() {
         let mut peer = server
             .accept_connect(CONNECT, r#"40{"sid":"s","pid":"p"}"#)
             .await;
-        peer.send(&session("p", Some("ada"), Some(1))).await;
+        peer.send(&session("p", Some("ada"))).await;
         // A session whose user was never named is not resumed.
         for _ in 0..2 {
             peer.close(4001, "draining").await;
@@ -402,12 +397,7 @@ async fn a_new_session_sends_nothing_until_the_node_has_named_its_user() {
             peer.send(r#"40{"sid":"t","pid":"q"}"#).await;
         }
         peer.expect_silence().await;
-        for packet in packets {
-            peer.send(&packet).await;
-            if packet == "2" {
-                peer.expect("3").await;
-            }
-        }
+        peer.send(&session("q", hash)).await;
         soon("the connect", socket.connected()).await.unwrap();
         socket.emit("e", "new").unwrap();
         peer.expect(match is_same {
@@ -488,7 +478,10 @@ async fn a_hanging_room_token_provider_does_not_hide_a_gap() {
         connect_timeout: Duration::from_millis(500),
         ..hasty()
     };
-    let client = Client::new([server.url()], options).unwrap();
+    let client = Client::builder([server.url()])
+        .options(options)
+        .build()
+        .unwrap();
     let hang = |_| future::pending::<Result<_, Infallible>>();
     let builder = client.subscribe("/").token_rooms(["dm"], hang);
     let mut items = read(builder.open().await.unwrap().1);

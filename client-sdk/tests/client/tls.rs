@@ -11,7 +11,11 @@ fn trusting() -> Tls {
 }
 
 fn start(url: &str, tls: Tls) -> (Client, Socket, Inbox) {
-    let client = Client::with_tls([url], hasty(), tls).unwrap();
+    let client = Client::builder([url])
+        .options(hasty())
+        .tls(tls)
+        .build()
+        .unwrap();
     let (socket, inbox) = client.socket("/", SocketOptions::default()).unwrap();
     (client, socket, inbox)
 }

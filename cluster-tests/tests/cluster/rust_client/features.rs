@@ -43,7 +43,7 @@ async fn a_new_session_replays_its_rooms_from_the_stored_position() {
     assert!(
         plain
             .pubsub()
-            .join_after(["b"], &start)
+            .join_with(["b"], JoinOptions::new().after(&start))
             .await
             .unwrap()
             .complete
