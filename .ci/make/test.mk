@@ -92,7 +92,7 @@ doc-tests:
 
 script-tests: $(NODE_BACKEND)/dist/ready
 	node --test .ci/test/*.test.mjs
-	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox,host}.test.mjs
+	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox,host,version}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 sim-program:

@@ -1,9 +1,9 @@
 import { MessageType } from "socket.io-adapter";
+import type { Call } from "./caller.js";
 import { Backlog, type BacklogOptions } from "./cluster/backlog.js";
-import { naming, type Call } from "./cluster/caller.js";
 import type { Message } from "./cluster/records.js";
 import { Relay } from "./cluster/relay.js";
-import { report, RoomcastError } from "./errors.js";
+import { naming, report, RoomcastError } from "./errors.js";
 import type { Outcome } from "./lane.js";
 import type { NodesOptions } from "./nodes.js";
 import { ADAPTER_OPTIONS, checkChannel, checkCommonOptions } from "./options.js";

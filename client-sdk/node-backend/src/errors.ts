@@ -20,6 +20,11 @@ export class RoomcastError extends Error {
   }
 }
 
+/** Adds the name of the event that a failure concerns. */
+export function naming(error: RoomcastError, event: string | undefined): RoomcastError {
+  return new RoomcastError(error.code, error.message.replace(/^roomcast: /, ""), event, error.retryAfterMs);
+}
+
 /** Part of the message with which a node rejects a namespace outside the token's limit. A missing scope has the same code. */
 export const OUTSIDE_TOKEN = "is limited to its own namespaces";
 

@@ -44,6 +44,8 @@ export class Follower {
     private after: string,
     /** `gap` is true if events before this item have expired, or may have been discarded by a restore. */
     private readonly onItem: (item: Followed__Output, gap: boolean) => void,
+    /** Called after the follower has stopped at a node that is too old. */
+    private readonly onMismatch: (message: string) => void,
   ) {
     this.dial();
   }
@@ -63,7 +65,7 @@ export class Follower {
     const node = this.node = this.nodes.dial();
     const stream = this.stream = node.api.Follow({ namespace: this.namespace, all: true, after: this.after, events: true }, node.metadata);
     stream.on("data", (item: Followed__Output) => {
-      if (this.stream !== stream) return;
+      if (this.stream !== stream || this.stopsAt(node)) return;
       const gap = Boolean(item.gap) || !sameLog(item.offset, this.after);
       this.silentTicks = 0;
       if (item.offset !== this.after) this.laggingTicks = 0;
@@ -73,11 +75,18 @@ export class Follower {
     let retryAfterMs = 0;
     stream.on("error", (error: ServiceError) => {
       retryAfterMs = retryAfterOf(error);
-      if (this.stream === stream) warn(`roomcast: reading from ${node.address} failed with ${describeFailure(error)} and is retried`);
+      if (this.stream === stream && !this.stopsAt(node)) warn(`roomcast: reading from ${node.address} failed with ${describeFailure(error)} and is retried`);
     });
     stream.on("close", () => {
       if (this.stream === stream) this.failOver(retryAfterMs);
     });
+  }
+
+  private stopsAt({ mismatch }: Node): boolean {
+    if (!mismatch) return false;
+    this.close();
+    this.onMismatch(mismatch);
+    return true;
   }
 
   private check(): void {

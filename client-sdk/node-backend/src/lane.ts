@@ -1,5 +1,5 @@
 // The jobs of one namespace in an outbox.
-import type { Call } from "./cluster/caller.js";
+import type { Call } from "./caller.js";
 import { RoomcastError } from "./errors.js";
 import { Progress } from "./progress.js";
 import type { PublishRequest } from "./protocol/roomcast/v1/PublishRequest.js";

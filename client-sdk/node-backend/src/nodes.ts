@@ -3,6 +3,7 @@ import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
 import type { ErrorOptions } from "./errors.js";
 import { observeConnections } from "./internals.js";
+import { describeMismatch, VERSION_HEADER } from "./mismatch.js";
 import { invalidOption } from "./options.js";
 import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
@@ -64,14 +65,41 @@ function createCredentials(isSecure: boolean, ca: NodesOptions["ca"]): grpc.Chan
 export class Node {
   api: ApiClient;
   readonly metadata = new grpc.Metadata();
+  /** Set after a response has shown that the node is too old, before the call's own listeners run. */
+  mismatch: string | undefined;
   private readonly connect: () => ApiClient;
 
   constructor(readonly address: string, { token, ca }: NodesOptions) {
     const host = address.replace(/^https?:\/\//, "").replace(/\/$/, ""), credentials = createCredentials(address.startsWith("https://"), ca);
-    this.connect = () => new protocol.Api(host, credentials, { ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS) });
+    this.connect = () => new protocol.Api(host, credentials, {
+      ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS), interceptors: [this.checkVersion],
+    });
     this.api = this.connect();
     if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
   }
+
+  /** Only a message or a node's error code proves that a response is not a proxy's. */
+  private readonly checkVersion: grpc.Interceptor = (options, nextCall) => {
+    let headers: grpc.Metadata | undefined, isChecked = false;
+    const check = (metadata: grpc.Metadata) => {
+      if (!isChecked) this.mismatch ??= describeMismatch(this.address, metadata.get(VERSION_HEADER)[0]?.toString());
+      isChecked = true;
+    };
+    const listener: grpc.Listener = {
+      onReceiveMetadata(metadata, next) {
+        next(headers = metadata);
+      },
+      onReceiveMessage(message: unknown, next) {
+        if (message && headers) check(headers);
+        next(message);
+      },
+      onReceiveStatus(status, next) {
+        if (status.metadata.get("roomcast-code").length) check(headers ?? status.metadata);
+        next(status);
+      },
+    };
+    return new grpc.InterceptingCall(nextCall(options), { start: (metadata, _, next) => { next(metadata, listener); } });
+  };
 
   reconnect(): void {
     this.close();

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { Caller, type Call } from "./cluster/caller.js";
+import { Caller, type Call } from "./caller.js";
 import { RoomcastError } from "./errors.js";
 import { Lane, LARGE_BYTES, sizeOf, withEnd, type Job, type Operation, type Publish } from "./lane.js";
 import type { NodesOptions } from "./nodes.js";
@@ -90,8 +90,8 @@ export class Outbox {
   }
 
   /** Makes all current and future jobs fail. */
-  stop(): void {
-    for (const caller of [this.caller, this.retrier]) caller.stop();
+  stop(reason?: Rejection): void {
+    for (const caller of [this.caller, this.retrier]) caller.stop(reason);
     for (const lane of this.pauses.keys()) this.wake(lane);
   }
 
@@ -103,7 +103,9 @@ export class Outbox {
   }
 
   private dispatch(): void {
-    const { quiet, busy, rejected } = this.pools;
+    const { quiet, busy, rejected } = this.pools, stopped = this.caller.stopped ?? this.retrier.stopped;
+    // Either caller can be the one that finds an outdated node.
+    if (stopped) for (const caller of [this.caller, this.retrier]) caller.stop(stopped);
     for (const lane of this.woken) {
       this.woken.delete(lane);
       lane.removeOversized();

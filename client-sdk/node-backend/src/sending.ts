@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { status, type ServiceError } from "@grpc/grpc-js";
 import type { Event } from "./protocol/roomcast/v1/Event.js";
 
@@ -73,6 +74,14 @@ export async function within(ms: number, what: Promise<unknown>): Promise<boolea
   const came = await Promise.race([what.then(() => true), late]);
   clearTimeout(timer);
   return came;
+}
+
+/** Short enough not to lengthen a stop noticeably. */
+const POLL_MS = 5;
+
+/** Waits until a condition holds, but not longer than this. */
+export async function until(ms: number, holds: () => boolean): Promise<void> {
+  for (const deadline = Date.now() + ms; !holds() && Date.now() < deadline;) await sleep(POLL_MS);
 }
 
 /** Whether a name can be a Protobuf string. An unpaired surrogate makes a node reject the whole request as undecodable. */

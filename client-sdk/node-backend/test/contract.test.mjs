@@ -246,7 +246,7 @@ test("fetchSockets has the handshakes of other processes, or else their shape", 
   assert.deepEqual(handshake, JSON.parse(JSON.stringify({ ...sockets.get(one.id).handshake, circular: undefined })));
   assert.deepEqual([handshake.auth, handshake.query.q, handshake.headers["x-a"], handshake.user], [{ token: "t" }, "1", "b", "ada"]);
 
-  // An earlier version of the package does not respond.
+  // A blocked process does not respond.
   t.mock.method(Processes.prototype, "handle", () => undefined);
   const shapeOf = (object) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, typeof value]));
   assert.deepEqual(shapeOf({ ...(await fetch(two)).handshake, user: "" }), shapeOf(handshake));

@@ -106,13 +106,10 @@ test("the clients of a crashed process are not adopted before listen()", async (
   await until(() => io.sockets.sockets.has(id));
 });
 
-// Nodes below feature level 5 cannot do this.
-if (!process.env.BELOW_LEVEL_5) {
-  test("the older process gets all clients while the newer one starts", async (t) => {
-    const { staysEmpty } = starting(t, createServer());
-    const older = await application(t, (io) => io.on("connection", serve));
-    await staysEmpty();
-    for (let i = 0; i < 12; i++) stranger(t, "/", { reconnection: false });
-    await until(() => older.sockets.sockets.size === 12);
-  });
-}
+test("the older process gets all clients while the newer one starts", async (t) => {
+  const { staysEmpty } = starting(t, createServer());
+  const older = await application(t, (io) => io.on("connection", serve));
+  await staysEmpty();
+  for (let i = 0; i < 12; i++) stranger(t, "/", { reconnection: false });
+  await until(() => older.sockets.sockets.size === 12);
+});

@@ -8,23 +8,21 @@ import { privateRoom } from "../rooms.js";
 import { PASSING } from "../sending.js";
 import { encode } from "../text.js";
 import type { Application } from "./application.js";
-import { chunks } from "./batches.js";
-import { ACK_WAIT_MS } from "./calls.js";
 import { ACK_IDS, Connection } from "./connection.js";
-import { changeRooms, invalidity, joinable, nameOf, NAMES_MAX, spellings } from "./membership.js";
+import { changeRooms, invalidity, joinable, nameOf, spellings } from "./membership.js";
 import { MAIN } from "./namespaces.js";
-import { JOINED, LEFT } from "./processes.js";
 import { isDropped } from "./quiet.js";
-import { remoteSockets } from "./remote.js";
 import type { Uplink } from "./uplink.js";
 
 interface Packet { type: number; data: unknown[] }
 type Selection = Required<Target>;
 
-/** The most target and excluded rooms of one operation at protocol level 2, and their total length. */
+/** The most target and excluded rooms of one operation, and their total length. */
 const TARGETS_MAX = 16_384, TARGET_BYTES_MAX = 1_500_000;
 /** The acknowledgements of other processes' sockets arrive together, this long before the caller's timeout at the latest. */
 const ACKS_EARLY_MS = 500;
+/** The longest timeout of a Node.js timer. */
+const TIMEOUT_MS_MAX = 2 ** 31;
 
 /** Turns a namespace's broadcasts and room changes into operations. The inherited maps hold this process's sockets. */
 export class BackendAdapter extends Adapter {
@@ -38,7 +36,7 @@ export class BackendAdapter extends Adapter {
     application.admissions.guard(nsp);
     replaceSelection(this, (options) => this.selected(options));
     // An adopted client may still acknowledge an event of its previous process.
-    if (application.adopts) setNextAckId(nsp, Math.floor(Math.random() * ACK_IDS));
+    if (application.phase.adopts) setNextAckId(nsp, Math.floor(Math.random() * ACK_IDS));
   }
 
   override close(): void {
@@ -55,7 +53,7 @@ export class BackendAdapter extends Adapter {
   }
 
   private connection(id: string): Connection | undefined {
-    const found = this.application.admissions.entering.get(id) ?? this.application.connections.get(id);
+    const found = this.application.connections.entering.get(id) ?? this.application.connections.get(id);
     return found?.socket?.nsp === this.nsp ? found : undefined;
   }
 
@@ -101,23 +99,20 @@ export class BackendAdapter extends Adapter {
     return rooms.size && !selection.rooms.length ? undefined : selection;
   }
 
-  /** Returns the targets of an operation: one, or none if it selects nothing or names too many rooms. */
-  private targets(options: BroadcastOptions, event?: string): Selection[] {
+  /** Returns the target of an operation, unless it selects nothing or names too many rooms. */
+  private target(options: BroadcastOptions, event?: string): Selection | undefined {
     const selection = this.select(options);
-    if (!selection) return [];
-    const { rooms, except } = selection, max = this.uplink.hasChannels ? TARGETS_MAX : NAMES_MAX;
-    const bytes = rooms.concat(except).reduce((sum, name) => sum + Buffer.byteLength(name), 0);
-    if (rooms.length + except.length <= max && bytes <= TARGET_BYTES_MAX) return [selection];
-    // At protocol level 1, a socket in several parts gets an event once for each.
-    if (!this.uplink.hasChannels && except.length < max) return chunks(rooms, max - except.length).map((some) => ({ ...selection, rooms: some }));
-    const message = `a broadcast can name at most ${String(max)} rooms with ${String(TARGET_BYTES_MAX)} bytes in total`;
+    if (!selection) return undefined;
+    const names = selection.rooms.concat(selection.except), bytes = names.reduce((sum, name) => sum + Buffer.byteLength(name), 0);
+    if (names.length <= TARGETS_MAX && bytes <= TARGET_BYTES_MAX) return selection;
+    const message = `a broadcast can name at most ${String(TARGETS_MAX)} rooms with ${String(TARGET_BYTES_MAX)} bytes in total`;
     this.uplink.report(new RoomcastError("too_large", message, event));
-    return [];
+    return undefined;
   }
 
   /** Excludes sockets from a target. Returns false if it has no space for them. */
   private exclude(target: Selection, sockets: string[]): boolean {
-    const fits = this.uplink.hasChannels && target.rooms.length + target.except.length + sockets.length <= TARGETS_MAX;
+    const fits = target.rooms.length + target.except.length + sockets.length <= TARGETS_MAX;
     if (fits) target.except = target.except.concat(sockets.map(privateRoom));
     return fits;
   }
@@ -149,10 +144,10 @@ export class BackendAdapter extends Adapter {
       connection.markWritten();
       if (!isVolatile) connection.channel?.logUnconfirmed();
     }
-    for (const target of this.targets(options, event.name)) {
-      this.exclude(target, busy);
-      this.uplink.publish(this.nsp.name, target, event, isVolatile);
-    }
+    const target = this.target(options, event.name);
+    if (!target) return;
+    this.exclude(target, busy);
+    this.uplink.publish(this.nsp.name, target, event, isVolatile);
   }
 
   /** Asks this process's sockets through their channels, and all others through the log. */
@@ -164,23 +159,22 @@ export class BackendAdapter extends Adapter {
       super.broadcastWithAck(packet, options, counted, acknowledged);
       return;
     }
-    const event = encode(packet.data), own = this.own(options), targets = this.targets(options, event.name), [first] = targets;
-    if (!first || isDropped(true, options) || !this.uplink.accepts(this.nsp.name, event)) return; // The caller's timeout expires.
+    const event = encode(packet.data), own = this.own(options), target = this.target(options, event.name);
+    if (!target || isDropped(true, options) || !this.uplink.accepts(this.nsp.name, event)) return; // The caller's timeout expires.
     let count = 0;
-    const isSplit = this.exclude(first, own.map(({ sid }) => sid));
+    const isSplit = this.exclude(target, own.map(({ sid }) => sid));
     if (isSplit) super.broadcastWithAck(packet, options, (clients) => { count = clients; }, acknowledged);
     else this.notifyOutgoing(own, packet, options);
-    this.exclude(first, this.application.connections.justEnded());
-    const timeout = Math.min(options.flags?.timeout ?? 0, this.uplink.hasChannels ? 2 ** 31 : ACK_WAIT_MS);
+    this.exclude(target, this.application.connections.justEnded());
+    const timeout = Math.min(options.flags?.timeout ?? 0, TIMEOUT_MS_MAX);
     const timeoutMs = Math.max(1, Math.floor(timeout - Math.min(timeout / 5, ACKS_EARLY_MS)));
     const namespace = this.nsp.name, { numericName } = event;
-    void Promise.all(targets.map(async (target) => {
-      const { answers, error } = await this.uplink.operations.request({ namespace, ask: { target, event, numericName, timeoutMs } }, "once");
+    this.uplink.operations.request({ namespace, ask: { target, event, numericName, timeoutMs } }, "once").then(async ({ answers, error }) => {
       if (error && error.code !== "lost" && !PASSING.has(error.code)) this.uplink.report(new RoomcastError(error.code, error.message, event.name));
       if (answers) count += answers.answers.length + answers.missing.length;
-      else if (!isSplit || (await remoteSockets(this.application, namespace, target)).length) throw new Error(error?.message);
+      else if (!isSplit || (await this.application.remote.find(namespace, target)).length) throw new Error(error?.message);
       for (const answer of answers?.answers ?? []) acknowledged(read(answer)[0]);
-    })).then(() => { counted(count); }, () => undefined); // Acknowledgements may be lost, so the caller's timeout expires.
+    }).then(() => { counted(count); }, () => undefined); // Acknowledgements may be lost, so the caller's timeout expires.
   }
 
   override fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
@@ -191,7 +185,7 @@ export class BackendAdapter extends Adapter {
     const own = this.selected(options), target = this.select(options);
     if (options.flags?.local || !target) return own;
     const ids = new Set(own.map(({ id }) => id));
-    return [...own, ...(await remoteSockets(this.application, this.nsp.name, target, withHandshakes)).filter(({ id }) => !ids.has(id))];
+    return [...own, ...(await this.application.remote.find(this.nsp.name, target, withHandshakes)).filter(({ id }) => !ids.has(id))];
   }
 
   override async sockets(rooms: Set<Room>): Promise<Set<string>> {
@@ -210,24 +204,22 @@ export class BackendAdapter extends Adapter {
   }
 
   private change(options: BroadcastOptions, isJoin: boolean, rooms: unknown[]): void {
-    const own = this.own(options).map(({ membership }) => membership), { name } = this.nsp;
-    for (const target of rooms.length ? this.targets(options) : []) {
-      // The log rejects a leave that takes a socket out of the room of its own ID.
-      const ids = isJoin ? [] : rooms.map(nameOf).filter((room) => /^[\w-]{21}[AQgw]$/.test(room));
-      // The rooms that select the sockets are left last.
-      const steps = [...ids.map((id) => [id]), rooms.filter((room) => !ids.includes(room as string))];
-      const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(nameOf(room))));
-      for (const step of steps.sort((a, b) => selects(a) - selects(b))) {
-        const except = target.except.concat(ids.filter((id) => id === step[0]).map(privateRoom));
-        changeRooms(this.uplink, name, { ...target, except }, own, isJoin, step);
-      }
-      this.application.processes.send(name, [isJoin ? JOINED : LEFT, target, rooms.map(nameOf)]);
+    const own = this.own(options).map(({ membership }) => membership), target = rooms.length ? this.target(options) : undefined;
+    if (!target) return;
+    // The log rejects a leave that takes a socket out of the room of its own ID.
+    const ids = isJoin ? [] : rooms.map(nameOf).filter((room) => /^[\w-]{21}[AQgw]$/.test(room));
+    // The rooms that select the sockets are left last.
+    const steps = [...ids.map((id) => [id]), rooms.filter((room) => !ids.includes(room as string))];
+    const selects = (step: unknown[]) => Number(step.some((room) => target.rooms.includes(nameOf(room))));
+    for (const step of steps.sort((a, b) => selects(a) - selects(b))) {
+      const except = target.except.concat(ids.filter((id) => id === step[0]).map(privateRoom));
+      changeRooms(this.uplink, this.nsp.name, { ...target, except }, own, isJoin, step);
     }
   }
 
   override disconnectSockets(options: BroadcastOptions, close: boolean): void {
-    const own = this.own(options);
-    for (const target of options.flags?.local || isDropped(false) ? [] : this.targets(options)) {
+    const own = this.own(options), target = options.flags?.local || isDropped(false) ? undefined : this.target(options);
+    if (target) {
       // As in Socket.IO, this process's sockets end one by one, and get what the handlers of the earlier ones emit.
       if (!this.exclude(target, own.map(({ sid }) => sid))) for (const { channel } of own) channel?.logUnconfirmed();
       this.uplink.operations.submit({ namespace: this.nsp.name, disconnectSockets: { target, close } }, "ordered", ({ error }) => {

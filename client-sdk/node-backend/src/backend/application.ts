@@ -11,79 +11,68 @@ import { Engine } from "./engine.js";
 import { Guards } from "./guards.js";
 import { Activity } from "./handlers.js";
 import { Handshakes } from "./handshakes.js";
-import type { Call, Link } from "./link.js";
+import type { Call } from "./link.js";
 import { warnOfLimits, type RoomcastOptions } from "./options.js";
-import { ENDED, Processes } from "./processes.js";
+import { Phase } from "./phase.js";
+import { Processes } from "./processes.js";
+import { RemoteSockets } from "./remote.js";
 import { handleConnected } from "./setup.js";
-import { endReleased, shutDown, SHUTTING_DOWN } from "./shutdown.js";
+import { shutDown, SHUTTING_DOWN, type Parts } from "./shutdown.js";
 import { Startup } from "./startup.js";
 import { Uplink } from "./uplink.js";
 
-const SWEEP_MS = 15_000;
 /** How long after an adoption an event waits for its listener, and how often it checks. */
 const LISTENER_MS = { max: 3000, step: 10 };
 
-/** A Socket.IO server whose clients are connected to Roomcast. */
-export class Application {
-  readonly engine = new Engine(() => { if (!this.closing || this.isPausing) void this.close(() => Promise.resolve()); });
+/** A Socket.IO server whose clients are connected to Roomcast. It assembles the parts, and routes the nodes' calls to them. */
+export class Application implements Parts {
+  readonly engine = new Engine(() => { if (!this.closing || this.phase.isPausing) void this.close(() => Promise.resolve()); });
+  readonly phase: Phase;
   readonly guards: Guards;
   readonly uplink: Uplink;
-  readonly connections = new Connections(this);
-  readonly admissions = new Admissions(this);
-  readonly processes = new Processes(this);
-  readonly handshakes = new Handshakes(this);
+  readonly connections: Connections;
+  readonly processes: Processes;
+  readonly remote: RemoteSockets;
+  readonly admissions: Admissions;
   startup: Startup;
   readonly recovers: boolean;
-  readonly adopts: boolean;
-  /** The unfinished listeners of all sockets, including sockets that have ended. */
-  readonly listeners = new Activity("listeners");
-  /** The work of `waitUntil`. */
   readonly declaredWork = new Activity("declared");
-  /** The reads from the cluster that are in progress. */
-  readonly reads = new Set<Promise<unknown>>();
-  /** Whether the sockets that remain go to another process. */
-  hasStopped = false;
   /** Pending from the start of a close until this process has left the cluster. */
   stopped = Promise.resolve();
-  /** Whether the close in progress belongs to `pause`. */
-  isPausing = false;
   private isReopening = false;
-  /** The connections that were active in this turn of the event loop. */
-  private readonly touched = new Set<Connection>();
-  /** The streams with calls from before the start. At protocol level 1, nodes cannot hold clients back. */
-  private readonly calledEarly = new Set<Link>();
-  private sweeping: NodeJS.Timeout | undefined;
   private closing: Promise<void> | undefined;
 
-  constructor(readonly io: Server, readonly options: RoomcastOptions) {
+  constructor(readonly io: Server, private readonly options: RoomcastOptions) {
     // The nodes recover sessions. Socket.IO's own recovery would send `socket.emit` to the room named after the socket.
-    const { connectionStateRecovery, ...opts } = optionsOf(io);
-    [this.recovers, this.adopts] = [Boolean(connectionStateRecovery), options.adopt ?? false];
+    const { connectionStateRecovery, ...opts } = optionsOf(io), recovers = this.recovers = Boolean(connectionStateRecovery);
+    this.phase = new Phase(options.adopt ?? false);
     this.startup = this.createStartup();
-    this.uplink = new Uplink(options, {
+    const uplink = this.uplink = new Uplink(options, {
       called: (call) => { this.called(call); },
       reported: (report) => this.connections.get(report.socket)?.update(report),
-      welcomed: (link) => {
-        warnOfLimits(this.uplink, connectionStateRecovery?.maxDisconnectionDuration, this.guards.bytesMax);
-        this.sweeping ??= setInterval(() => { void this.connections.sweep(); }, SWEEP_MS).unref();
-        this.connections.doubt(link);
+      welcomed: () => {
+        warnOfLimits(this.uplink.limits, connectionStateRecovery?.maxDisconnectionDuration, this.guards.bytesMax);
+        this.connections.doubt();
       },
       abandoned: (id) => { this.admissions.abandon(id); },
       routeDied: (route) => this.routeDied(route),
-      beforeWrite: () => { this.finishTurn(); },
+      beforeWrite: () => { this.connections.finishTurn(); },
     });
     replaceOptions(io, opts);
-    this.guards = new Guards(io, this.engine, this.uplink.report);
-    for (const pattern of options.namespaces ?? []) this.uplink.namespaces.serve(pattern);
+    const connections = this.connections = new Connections(uplink), handshakes = new Handshakes(uplink.operations, connections);
+    this.processes = new Processes(io, uplink, connections, handshakes);
+    this.remote = new RemoteSockets(uplink, connections, handshakes);
+    this.guards = new Guards(io, this.engine, uplink.report);
+    const entrance = { guards: this.guards, engine: this.engine, identify: options.identity, recovers, path: () => io.path() };
+    this.admissions = new Admissions(uplink, connections, this.processes, this.phase, entrance);
+    for (const pattern of options.namespaces ?? []) uplink.namespaces.serve(pattern);
     this.startup.expect();
   }
 
   private createStartup(): Startup {
     return new Startup(() => {
+      this.phase.hasStarted = true;
       this.uplink.namespaces.start();
-      // A node repeats unread calls after their stream has ended.
-      for (const link of this.calledEarly) link.redial();
-      this.calledEarly.clear();
       // The application may add its handlers in the same turn.
       setImmediate(() => { if (this.uplink.namespaces.isEmpty) this.warnOfMain(); });
     });
@@ -98,43 +87,29 @@ export class Application {
   /** Warns of a server that may expect clients in the main namespace, which it does not serve. */
   warnOfMain(): void {
     const { namespaces } = this.uplink;
-    if (!this.startup.hasStarted || this.options.namespaces || namespaces.hasMain || namespaces.forbidden.size) return;
+    if (!this.phase.hasStarted || this.options.namespaces || namespaces.hasMain || namespaces.forbidden.size) return;
     warn('roomcast: this application does not serve "/", because it has no middleware or `connection` handler there; '
       + 'set `namespaces: ["/"]` to admit every client there, or `namespaces: []` if "/" belongs to another application');
   }
 
-  get isClosing(): boolean {
-    return this.closing !== undefined;
-  }
-
-  /** Whether a stream's calls are returned unread, so that another process gets them. */
-  isHandingOver(link: Link): boolean {
-    if (!this.startup.hasStarted) return true;
-    return this.isClosing && (this.hasStopped || this.adopts || link.welcome?.level === 1);
-  }
-
   close(closeServer: () => Promise<void>): Promise<void> {
-    this.isReopening = this.isPausing = false;
+    this.isReopening = this.phase.isPausing = false;
     if (this.closing) return this.closing.then(closeServer);
     this.startup.finish();
+    this.phase.isClosing = true;
     let closed: Promise<void> | undefined;
     this.stopped = shutDown(this, () => { closed = closeServer(); }, this.options.gracePeriodMs);
-    return this.closing = this.stopped.then(() => closed).finally(() => {
-      clearInterval(this.sweeping);
-      this.sweeping = undefined;
-    });
+    return this.closing = this.stopped.then(() => closed);
   }
 
   /** Stops like `close`, and then returns to the state before `listen()`: the server has no clients, but can still broadcast. */
   pause(closeServer: () => Promise<void>): Promise<void> {
     if (this.closing) return this.stopped;
     const closing = this.close(closeServer);
-    this.isPausing = true;
+    this.phase.isPausing = true;
     return this.stopped = closing.then(async () => {
-      if (!this.isPausing) return this.uplink.close();
-      [this.closing, this.hasStopped, this.isPausing] = [undefined, false, false];
-      this.startup = this.createStartup();
-      this.uplink.reopen({ isBackground: true });
+      if (!this.phase.isPausing) return this.uplink.close();
+      this.reset({ isBackground: true });
     });
   }
 
@@ -144,40 +119,29 @@ export class Application {
     this.isReopening = true;
     void closing?.then(() => {
       if (this.closing !== closing || !this.isReopening) return;
-      [this.closing, this.hasStopped] = [undefined, false];
-      this.startup = this.createStartup();
-      this.uplink.reopen({ isBackground: false });
+      this.reset({ isBackground: false });
       this.startup.expect();
       this.startup.watch(this.io.httpServer);
     });
   }
 
-  touch(connection: Connection): void {
-    this.touched.add(connection);
-    this.uplink.link.schedule();
-  }
-
-  private finishTurn(): void {
-    for (const connection of this.touched) {
-      connection.transport.writable = true;
-      if (connection.isConnected) connection.storeData("background");
-    }
-    this.touched.clear();
+  private reset(link: { isBackground: boolean }): void {
+    this.closing = undefined;
+    this.phase.reset();
+    this.startup = this.createStartup();
+    this.uplink.reopen(link);
   }
 
   private called(call: Call): void {
     const { admit, connected, event, disconnected, expired, backendEvent } = call.message;
-    if (!this.startup.hasStarted && (admit ?? connected)) this.calledEarly.add(call.link);
     if (event) this.event(call, event);
     else if (admit) this.admissions.admit(call, admit);
-    else if (connected) void handleConnected(this, call, connected);
+    else if (connected) void handleConnected(this.admissions, this.connections, call, connected);
     else if (backendEvent) this.processes.receive(call, backendEvent);
     else {
       call.reply({ done: { call: call.number } });
       if (disconnected) this.disconnected(disconnected);
-      // A node tells one process of an expired session, which may belong to another process.
-      else if (expired && this.connections.get(expired.socket)) this.connections.end(this.connections.get(expired.socket), "ping timeout");
-      else if (expired) this.processes.send(expired.namespace, [ENDED, expired.socket]);
+      else if (expired) this.processes.expired(expired.namespace, expired.socket);
     }
   }
 
@@ -186,10 +150,13 @@ export class Application {
     // Undefined if the call has only acknowledgements.
     const name = (event.isAck ? event.more.find(({ isAck }) => !isAck) : event)?.event?.name;
     if (this.connections.isRepeated(event)) call.reply({ done: { call: call.number } });
-    else if (this.isHandingOver(call.link) && name !== undefined) call.reply({ done: { call: call.number, unread: {} } });
+    else if (this.phase.isHandingOver && name !== undefined) call.reply({ done: { call: call.number, unread: {} } });
     else if (connection?.isAdopted && awaitsListener(connection, name)) setTimeout(() => { this.event(call, event, false); }, LISTENER_MS.step);
-    else if (connection) connection.handle(call, event);
-    else if (mayAdopt && name !== undefined && this.admissions.orphans.has(event.socket)) {
+    else if (connection) {
+      // The reply is written after the handlers have returned.
+      call.reply({ done: { call: call.number } });
+      this.connections.handle(connection, event, this.guards.bytesMax);
+    } else if (mayAdopt && name !== undefined && this.admissions.orphans.has(event.socket)) {
       void this.admissions.adopt(event.socket, name).then(() => setImmediate(() => { this.event(call, event, false); }));
     } else {
       call.reply({ done: { call: call.number } });
@@ -202,10 +169,10 @@ export class Application {
     const { orphans } = this.admissions, connection = this.connections.get(socket);
     if (generation >= (orphans.get(socket)?.connected.connection ?? 0)) orphans.delete(socket);
     if (!connection || generation < connection.generation) return;
-    const isRescued = connection.isAdopted && !this.adopts;
-    if (this.isClosing && reason.startsWith("transport")) void endReleased(this, connection, SHUTTING_DOWN);
+    const isRescued = connection.isAdopted && !this.phase.adopts;
+    if (this.phase.isClosing && reason.startsWith("transport")) void this.connections.endReleased(connection, SHUTTING_DOWN);
     // A draining node, or this process after a crash, has asked the client to reconnect.
-    else if (connection.handlers.middlewares.isRunning && (reason === SHUTTING_DOWN || isRescued)) void endReleased(this, connection, reason);
+    else if (connection.handlers.middlewares.isRunning && (reason === SHUTTING_DOWN || isRescued)) void this.connections.endReleased(connection, reason);
     else this.connections.end(connection, reason);
   }
 

@@ -1,5 +1,8 @@
 import { BATCH_BYTES_MAX } from "../sending.js";
 
+/** The most room names in one join, leave or request. */
+export const NAMES_MAX = 1000;
+
 /** Splits a list into batches within a weight. A heavier item gets a batch of its own. */
 export function batches<T>(items: readonly T[], weigh: (item: T) => number, max = BATCH_BYTES_MAX): T[][] {
   const all: T[][] = [];

@@ -1,6 +1,4 @@
-import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Packet } from "../protocol/roomcast/v1/Packet.js";
-import { batches } from "./batches.js";
 import type { Uplink } from "./uplink.js";
 
 /** The numbers of `Packet.Kind`. */
@@ -10,45 +8,6 @@ export const PACKET_BYTES_MAX = 64 * 1024 * 1024;
 /** The most packets that wait in this process for one client. */
 const UNCONFIRMED_MAX = 256 * 1024;
 const FRAGMENT_BYTES_MAX = 128 * 1024;
-/** The approximate size of a packet without its data. */
-const PACKET_BYTES = 100;
-/** How often channels are checked for packets that no node has confirmed. */
-const RESEND_CHECK_MS = 500;
-
-/** The packets of all channels on their way to the nodes. */
-export class Outgoing {
-  /** The channels with unconfirmed packets. */
-  readonly busy = new Set<Channel>();
-  private readonly byRoute = new Map<number, Packet[]>();
-  private timer: NodeJS.Timeout | undefined;
-
-  constructor(private readonly uplink: Uplink) {}
-
-  send(route: number, packet: Packet): void {
-    if (!this.byRoute.get(route)?.push(packet)) this.byRoute.set(route, [packet]);
-    this.uplink.link.schedule();
-  }
-
-  watch(channel: Channel): void {
-    this.busy.add(channel);
-    this.timer ??= setInterval(() => {
-      if (!this.uplink.link.isCongested) for (const busy of this.busy) busy.checkProgress();
-      if (this.busy.size) return;
-      clearInterval(this.timer);
-      this.timer = undefined;
-    }, RESEND_CHECK_MS).unref();
-  }
-
-  /** Takes the messages for the next write. */
-  collect(): FromBackend[] {
-    const messages: FromBackend[] = [];
-    for (const [route, all] of this.byRoute) {
-      for (const packets of batches(all, ({ data }) => PACKET_BYTES + (data?.length ?? 0))) messages.push({ packets: { route, packets } });
-    }
-    this.byRoute.clear();
-    return messages;
-  }
-}
 
 /**
  * The ordered path to one client, which bypasses the log. Two rules keep its packets in program order with logged events

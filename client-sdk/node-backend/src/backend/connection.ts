@@ -4,6 +4,7 @@ import type { Socket } from "socket.io";
 import { RoomcastError } from "../errors.js";
 import { emitError, setNextAckId } from "../internals.js";
 import type { Channel__Output } from "../protocol/roomcast/v1/Channel.js";
+import type { Event__Output } from "../protocol/roomcast/v1/Event.js";
 import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
 import type { SocketEvent__Output } from "../protocol/roomcast/v1/SocketEvent.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
@@ -12,19 +13,16 @@ import { eventBytes, FENCED } from "../sending.js";
 import {
   ACK, CONNECT_ERROR, copyBytes, DISCONNECT, EVENT, fromEvent, readPacket, toEvent, writePacket, type NamedEvent, type Packet,
 } from "../text.js";
-import type { Application } from "./application.js";
-import { CallAcks } from "./calls.js";
 import { Channel, Kind, PACKET_BYTES_MAX } from "./channel.js";
 import { dataOf, type DataChanges } from "./data.js";
-import { Handlers } from "./handlers.js";
-import type { Call, Link } from "./link.js";
-import { Membership } from "./membership.js";
+import { Handlers, type Activity } from "./handlers.js";
+import { Membership, type Member } from "./membership.js";
 import { isDropped } from "./quiet.js";
 import type { HandshakeRequest } from "./request.js";
+import type { Uplink } from "./uplink.js";
 
 interface WriteOptions {
   volatile?: boolean;
-  timeout?: number;
 }
 
 /** What the application's middlewares have decided about a client. */
@@ -37,8 +35,19 @@ const STALE_ID = Number.MAX_SAFE_INTEGER;
 /** A channel's acknowledgement IDs stay below 2^30. The namespace's counter starts again at this value. */
 export const ACK_IDS = 2 ** 29;
 
+/** What the connections of a process share. */
+export interface Host {
+  readonly uplink: Uplink;
+  /** The unfinished listeners of all sockets, including sockets that have ended. */
+  readonly listeners: Activity;
+  /** The connections that the application has closed, until their nodes confirm that. */
+  readonly closing: Set<Connection>;
+  /** Has `finishTurn` called before the next write to the node. */
+  touch: (connection: Connection) => void;
+}
+
 /** The Engine.IO socket that Socket.IO sees. Each namespace of a client has its own. */
-export class Connection extends EventEmitter {
+export class Connection extends EventEmitter implements Member {
   readonly id = randomUUID();
   readonly protocol = 4;
   readonly remoteAddress: string;
@@ -59,7 +68,7 @@ export class Connection extends EventEmitter {
   pass: (() => void) | undefined;
   /** Pending while a new session's `connection` handlers can still join rooms. */
   setup: Promise<void> | undefined;
-  /** Absent at protocol level 1. */
+  /** Set once a node has connected the socket. */
   channel: Channel | undefined;
   /** The value of `Connected.connection`. */
   generation = 0;
@@ -76,22 +85,18 @@ export class Connection extends EventEmitter {
   acksDue = 0;
   /** Whether the client has exceeded `maxHttpBufferSize`. */
   private isOverLimit = false;
-  private callAcks: CallAcks | undefined;
   private kick: { target: Target; close: boolean } | undefined;
   private partial: Packet | undefined;
   /** The events that middlewares have emitted. */
   private readonly early: [Packet, WriteOptions][] = [];
   private storedData = "";
 
-  constructor(
-    private readonly application: Application, public link: Link, readonly namespace: string, public sid: string,
-    readonly request: HandshakeRequest,
-  ) {
+  constructor(private readonly host: Host, readonly namespace: string, public sid: string, readonly request: HandshakeRequest) {
     super();
     this.remoteAddress = request.socket.remoteAddress ?? "";
     this.transport = { name: request.transportName, writable: true };
-    this.handlers = new Handlers(application.listeners);
-    this.membership = new Membership(application.uplink, this);
+    this.handlers = new Handlers(host.listeners);
+    this.membership = new Membership(host.uplink, this);
   }
 
   /** Selects this socket and no other. */
@@ -105,7 +110,7 @@ export class Connection extends EventEmitter {
 
   /** Reports a failed operation of this socket. */
   readonly fail = (error: RoomcastError): void => {
-    this.application.uplink.report(error);
+    this.host.uplink.report(error);
     process.nextTick(() => { if (this.socket?.listenerCount("error")) emitError(this.socket, error); });
   };
 
@@ -117,7 +122,7 @@ export class Connection extends EventEmitter {
     }
     if (!described?.report) return;
     const { route, report } = described;
-    this.channel ??= new Channel(this.application.uplink, this.namespace, this.sid, report.channel, route, report.accepted);
+    this.channel ??= new Channel(this.host.uplink, this.namespace, this.sid, report.channel, route, report.accepted);
     [this.channel.route, this.isRecoverable] = [route, described.recoverable];
     this.update(report);
     this.channel.resend();
@@ -138,7 +143,7 @@ export class Connection extends EventEmitter {
     [this.placedAt, this.storedData, this.decide] = [Date.now(), storedData, undefined];
     for (const [packet, options] of this.early.splice(0)) this.send(packet, options);
     this.membership.begin(rooms);
-    this.application.touch(this);
+    this.host.touch(this);
   }
 
   /** Passes a packet of the client to Socket.IO. */
@@ -151,32 +156,20 @@ export class Connection extends EventEmitter {
     }
   }
 
-  /** Handles events and acknowledgements of the client. The reply is written after the handlers have returned. */
-  handle(call: Call, first: SocketEvent__Output): void {
-    const { report, sequence, wantsAnswer } = first;
-    call.reply({ done: { call: call.number, later: wantsAnswer && !report ? {} : null } });
-    const channel = report?.channel === this.channel?.id ? this.channel : undefined;
-    if (report) this.update(report);
-    if (channel) channel.handled = sequence;
-    else if (report) this.application.connections.noteHandled(this.sid, report.channel, sequence);
-    this.application.touch(this);
-    const isStale = !channel && Boolean(report ?? this.channel);
-    this.dispatch(call, first, isStale);
-    for (const next of first.more) this.dispatch(call, next, isStale);
-  }
-
-  /** A stale packet comes from an earlier connection of the session. */
-  private dispatch(call: Call, { event, isAck, ackId, wantsAnswer, numericName }: SocketEvent__Output, isStale: boolean): void {
+  /**
+   * Passes an event or an acknowledgement of the client to Socket.IO. A stale one comes from an earlier connection of the
+   * session. `bytesMax` is the server's `maxHttpBufferSize`.
+   */
+  dispatch({ event, isAck, ackId, wantsAnswer, numericName }: SocketEvent__Output, isStale: boolean, bytesMax: number | undefined): void {
     if (!event || this.isEnding || this.isOverLimit) return;
-    if (this.application.guards.isTooLarge(event)) {
+    if (bytesMax !== undefined && exceeds(event, bytesMax)) {
       // Socket.IO has yet to dispatch the events before this one.
       this.isOverLimit = true;
       setImmediate(() => { this.close("transport error"); });
     } else if (!isAck) {
-      let id: number | undefined;
-      if (wantsAnswer) id = isStale ? STALE_ID : this.channel ? ackId : this.acks().expect(call);
+      const id = isStale ? STALE_ID : ackId;
       if (wantsAnswer) this.acksDue++;
-      this.receive(EVENT, fromEvent(event, numericName), event.attachments, id);
+      this.receive(EVENT, fromEvent(event, numericName), event.attachments, wantsAnswer ? id : undefined);
     } else if (!isStale) this.receive(ACK, event.args || "[]", event.attachments, ackId);
   }
 
@@ -197,7 +190,12 @@ export class Connection extends EventEmitter {
 
   markWritten(): void {
     this.transport.writable = false;
-    this.application.touch(this);
+    this.host.touch(this);
+  }
+
+  finishTurn(): void {
+    this.transport.writable = true;
+    if (this.isConnected) this.storeData("background");
   }
 
   private send(packet: Packet, options: WriteOptions): void {
@@ -211,11 +209,10 @@ export class Connection extends EventEmitter {
     else if (packet.type === DISCONNECT) this.disconnect(false);
   }
 
-  private sendEvent(packet: Packet, { volatile = false, timeout }: WriteOptions): void {
+  private sendEvent(packet: Packet, { volatile = false }: WriteOptions): void {
     const wantsAck = packet.id !== undefined;
     if (this.socket && (packet.id ?? 0) >= ACK_IDS) setNextAckId(this.socket.nsp, 0);
-    if (this.channel && (wantsAck || volatile || !this.isRecoverable)) this.push(volatile ? Kind.VOLATILE_EVENT : Kind.EVENT, packet);
-    else if (wantsAck) this.acks().ask(packet, timeout);
+    if (wantsAck || volatile || !this.isRecoverable) this.push(volatile ? Kind.VOLATILE_EVENT : Kind.EVENT, packet);
     else this.publish(toEvent(packet), volatile);
   }
 
@@ -224,8 +221,7 @@ export class Connection extends EventEmitter {
     if (packet.id === STALE_ID) return;
     // The client may act on the acknowledgement at another process.
     this.storeData("ordered");
-    if (this.channel) this.push(Kind.ACK, packet);
-    else this.acks().acknowledge(packet);
+    this.push(Kind.ACK, packet);
   }
 
   private push(kind: Parameters<Channel["push"]>[0], packet: Packet): void {
@@ -240,14 +236,10 @@ export class Connection extends EventEmitter {
 
   /** Sends an event through the log, from which a recovering client gets it. */
   publish(event: NamedEvent, isVolatile: boolean): void {
-    const { uplink } = this.application;
+    const { uplink } = this.host;
     if (!uplink.accepts(this.namespace, event, this.fail)) return;
     this.channel?.logUnconfirmed();
     uplink.publish(this.namespace, this.target, event, isVolatile, this.fail);
-  }
-
-  private acks(): CallAcks {
-    return this.callAcks ??= new CallAcks(this.application.uplink, this);
   }
 
   /** Stores `socket.data` if it has changed. It is a plain object, so this compares it. */
@@ -255,7 +247,7 @@ export class Connection extends EventEmitter {
     const data = this.placedAt && this.socket ? dataOf(this.socket) : undefined;
     if (data === undefined || data === this.storedData) return;
     this.storedData = data;
-    this.application.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode, ({ error }) => {
+    this.host.uplink.operations.submit({ namespace: this.namespace, setData: { socket: this.sid, data } }, mode, ({ error }) => {
       if (!error || (error.code !== "memory_full" && !FENCED.has(error.code))) return;
       if (this.storedData === data) this.storedData = "";
       this.fail(new RoomcastError(error.code, `storing socket.data was not confirmed: ${error.message}`));
@@ -266,7 +258,7 @@ export class Connection extends EventEmitter {
     this.isEnding = true;
     this.channel?.logUnconfirmed();
     this.kick = { target: this.target, close };
-    this.application.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered", ({ error }) => {
+    this.host.uplink.operations.submit({ namespace: this.namespace, disconnectSockets: this.kick }, "ordered", ({ error }) => {
       if (error && FENCED.has(error.code)) this.fail(new RoomcastError(error.code, `ending the session was not confirmed: ${error.message}`));
     });
   }
@@ -279,8 +271,7 @@ export class Connection extends EventEmitter {
     else if (this.decide) this.decide(RETRY);
     else if (this.isConnected && !isDropped(false)) {
       this.storeData("ordered");
-      if (!this.channel) this.disconnect(true);
-      this.application.connections.closing.add(this);
+      this.host.closing.add(this);
       this.channel?.push(Kind.CLOSE);
       this.channel?.logUnconfirmed();
     }
@@ -295,4 +286,8 @@ export class Connection extends EventEmitter {
     this.emit("close", reason);
     if (this.isRecoverable && !this.kick && !isDropped(false)) this.storeData("background");
   }
+}
+
+function exceeds({ name, args, attachments }: Event__Output, bytesMax: number): boolean {
+  return name.length + Buffer.byteLength(args) > bytesMax || attachments.some(({ length }) => length > bytesMax);
 }

@@ -3,7 +3,6 @@ import { inspect } from "node:util";
 import type { Server } from "socket.io";
 import { RoomcastError } from "../errors.js";
 import { corsOf, optionsOf, type EngineGuards, type EngineMiddleware } from "../internals.js";
-import type { Event__Output } from "../protocol/roomcast/v1/Event.js";
 import { RETRY, type Decision } from "./connection.js";
 import { warnOfOptions } from "./options.js";
 import type { HandshakeRequest } from "./request.js";
@@ -37,11 +36,6 @@ export class Guards {
     const { maxHttpBufferSize = DEFAULT_BYTES_MAX } = engine.opts;
     if (maxHttpBufferSize !== DEFAULT_BYTES_MAX) this.bytesMax = maxHttpBufferSize;
     warnOfOptions(engine.opts);
-  }
-
-  isTooLarge({ name, args, attachments }: Event__Output): boolean {
-    const { bytesMax } = this;
-    return bytesMax !== undefined && (name.length + Buffer.byteLength(args) > bytesMax || attachments.some(({ length }) => length > bytesMax));
   }
 
   /** Runs the guards in the order of Engine.IO. Returns nothing if the client has passed them. */

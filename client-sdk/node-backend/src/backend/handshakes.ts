@@ -3,17 +3,18 @@ import type { Socket } from "socket.io";
 import { read } from "../own.js";
 import { within } from "../sending.js";
 import { encode } from "../text.js";
-import type { Application } from "./application.js";
 import { chunks } from "./batches.js";
+import type { Connections } from "./connections.js";
 import { ExpiringMap } from "./expiring.js";
+import type { Operations } from "./operations.js";
 
 type Handshake = Socket["handshake"];
-/** A socket's ID, and the generation of its connection. Old nodes report the generation 0. */
+/** A socket's ID, and the generation of its connection. */
 export type SocketKey = [id: string, generation: number];
 
 /** The event with which a process asks. */
 export const HANDSHAKES = "roomcast:handshakes";
-/** A process that is blocked, or has an earlier version of this package, delays `fetchSockets` by this time. */
+/** A process that is blocked delays `fetchSockets` by this time. */
 const TIMEOUT_MS = 1000;
 /** With a few kilobytes of headers each, the response stays far below the limit of an acknowledgement. */
 const SOCKETS_MAX = 250;
@@ -24,7 +25,7 @@ export class Handshakes {
   /** JSON, so that each caller gets its own copy. */
   private readonly known = new ExpiringMap<string>(CACHE_MS);
 
-  constructor(private readonly application: Application) {}
+  constructor(private readonly operations: Operations, private readonly connections: Connections) {}
 
   /** Returns a fetched handshake, or else one with empty values. */
   of(key: SocketKey): Handshake {
@@ -33,10 +34,9 @@ export class Handshakes {
   }
 
   async fetch(namespace: string, keys: SocketKey[]): Promise<void> {
-    const { operations } = this.application.uplink;
     for (const some of chunks(keys.filter((key) => !this.known.get(key.join())), SOCKETS_MAX)) {
       const tell = { event: encode([HANDSHAKES, some]), withAck: true, timeoutMs: TIMEOUT_MS };
-      const request = operations.request({ namespace, tell }, "once");
+      const request = this.operations.request({ namespace, tell }, "once");
       // The node's own timeout comes first, and still returns the responses of the other processes.
       if (!await within(2 * TIMEOUT_MS, request)) return;
       const { answers } = await request;
@@ -51,8 +51,8 @@ export class Handshakes {
   /** Returns the response to another process. */
   lookUp(namespace: string, keys: SocketKey[]): Record<string, string> {
     return Object.fromEntries(keys.flatMap(([id, generation]) => {
-      const connection = this.application.connections.get(id);
-      const isMeant = connection?.namespace === namespace && (!generation || connection.generation === generation);
+      const connection = this.connections.get(id);
+      const isMeant = connection?.namespace === namespace && connection.generation === generation;
       return isMeant && connection.socket ? [[[id, generation].join(), serialise(connection.socket.handshake)]] : [];
     }));
   }

@@ -28,7 +28,7 @@ export class HttpServers {
       return listener;
     };
     listener.emit = (name: string, ...args: unknown[]) => {
-      if (name !== "close" || !application.isClosing) return emit(name, ...args);
+      if (name !== "close" || !application.phase.isClosing) return emit(name, ...args);
       void application.stopped.then(() => { process.nextTick(emit, name); });
       return true;
     };

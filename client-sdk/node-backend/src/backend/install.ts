@@ -25,7 +25,7 @@ const CONNECT_EVENTS = new Set<unknown>(["connection", "connect"]);
 export interface Roomcast {
   /**
    * Resolves after the nodes know all namespaces so far. They then route clients to this process, if it has started
-   * (README.md, "Starting"). Rejects if the token allows none of the namespaces.
+   * (README.md, "Starting"). Rejects if the token allows none of the namespaces, or if a node is too old.
    */
   ready: () => Promise<void>;
 }
@@ -59,8 +59,6 @@ export interface RoomcastHandle extends RoomcastBackend {
  *
  * If a client's node dies, the old socket gets its `disconnect` before the new socket gets its `connection`. New clients wait
  * for that, usually for two seconds. If the process's node fails, the other nodes keep its sockets for six seconds.
- *
- * Below feature level 5, a client has 50 seconds to acknowledge, and a process has 16 streams of 64 namespaces.
  */
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io);

@@ -11,23 +11,24 @@ import { Stream, urlOf } from "./stream.js";
 export interface Call {
   number: number;
   message: ToBackend__Output;
-  link: Link;
   reply: (message: FromBackend) => void;
 }
 
 export interface LinkHandler {
   /** The link waits while this returns false. */
-  isNeeded?: () => boolean;
+  isNeeded: () => boolean;
   hello: () => Hello;
   /** Learns why a stream has ended before its Welcome. Returns true if the next Hello avoids that reason. */
-  rejected?: (reason: string) => boolean;
+  rejected: (reason: string) => boolean;
   welcomed: (welcome: Welcome__Output) => void;
   called: (call: Call) => void;
   /** Receives the messages that are not calls. */
-  notified?: (message: ToBackend__Output) => void;
-  lost?: () => void;
+  notified: (message: ToBackend__Output) => void;
+  lost: () => void;
+  /** The link has stopped permanently, because a node is too old. */
+  mismatched: (message: string) => void;
   /** Returns the messages that precede the replies in the next write. */
-  collect?: () => FromBackend[];
+  collect: () => FromBackend[];
 }
 
 /** The longest pause is shorter than the time for which nodes keep a process's sockets. */
@@ -36,7 +37,7 @@ const GOODBYE_MS = 5000;
 
 /** Keeps a stream to one node at a time, and writes to it once per turn of the event loop. */
 export class Link {
-  /** Resolves after the first Welcome. */
+  /** Resolves after the first Welcome, or after a mismatch. */
   readonly ready: Promise<void>;
   /** The Welcome of the current stream. */
   welcome: Welcome__Output | undefined;
@@ -65,7 +66,7 @@ export class Link {
     // The application first gets to declare its namespaces and middlewares.
     await new Promise(setImmediate);
     for (let pause = REDIAL_PAUSE_MS.min; !this.isClosed; pause = Math.min(pause * 2, REDIAL_PAUSE_MS.max)) {
-      if (this.handler.isNeeded?.() === false || await this.serve(nodes.dial())) pause = REDIAL_PAUSE_MS.min;
+      if (!this.handler.isNeeded() || await this.serve(nodes.dial())) pause = REDIAL_PAUSE_MS.min;
       await sleep(pause * (0.5 + Math.random()), undefined, { ref: !this.isBackground });
     }
   }
@@ -79,9 +80,9 @@ export class Link {
     };
     const stream: Stream = this.stream = new Stream(node.address, this.options, (messages) => {
       for (const message of messages) {
-        if (message.call) this.dispatch({ number: message.call, message, link: this, reply }, messages.length === 1);
+        if (message.call) this.dispatch({ number: message.call, message, reply }, messages.length === 1);
         else if (message.welcome) this.begin(node, message.welcome);
-        else this.handler.notified?.(message);
+        else this.handler.notified(message);
       }
     });
     if (this.isBackground) stream.unref();
@@ -90,17 +91,19 @@ export class Link {
     this.stream = this.node = this.welcome = undefined;
     this.replies = [];
     node.close();
-    const isPromising = wasWelcomed || this.handler.rejected?.(reason) === true;
+    if (stream.mismatch) {
+      this.isClosed = true;
+      this.handler.mismatched(stream.mismatch);
+      this.setReady();
+      return false;
+    }
+    const isPromising = wasWelcomed || this.handler.rejected(reason);
     if (!isPromising && reason) warn(`roomcast: cannot connect to ${node.address}: ${reason}`);
-    this.handler.lost?.();
+    this.handler.lost();
     return isPromising;
   }
 
   private begin(node: Node, welcome: Welcome__Output): void {
-    if (welcome.level < 1) {
-      this.stream?.close("not every node is known to have a version that this package supports");
-      return;
-    }
     [this.node, this.welcome] = [node, welcome];
     this.handler.welcomed(welcome);
     this.setReady();
@@ -128,7 +131,7 @@ export class Link {
   }
 
   private readonly flush = (): void => {
-    const messages = (this.handler.collect?.() ?? []).concat(this.replies);
+    const messages = this.handler.collect().concat(this.replies);
     this.replies = [];
     this.isScheduled = false;
     if (messages.length) this.stream?.write(messages);

@@ -1,16 +1,13 @@
+import type { Socket } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import { RoomcastError } from "../errors.js";
 import { reaches } from "../follower.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { PRIVATE_PREFIX, visible } from "../rooms.js";
 import { isEncodable } from "../sending.js";
-import { chunks } from "./batches.js";
-import type { Connection } from "./connection.js";
+import { chunks, NAMES_MAX } from "./batches.js";
 import { isDropped } from "./quiet.js";
 import type { Uplink } from "./uplink.js";
-
-/** The most room names in one join, leave or request. */
-export const NAMES_MAX = 1000;
 
 const OFFSET = /^[0-9a-z]{1,13}(\.[0-9a-z]{1,13}\.[0-9a-z]{1,7}){1,2}$/;
 
@@ -75,6 +72,17 @@ export function changeRooms(
   }
 }
 
+/** The connection whose rooms a `Membership` keeps. */
+export interface Member {
+  readonly sid: string;
+  readonly namespace: string;
+  readonly socket: Socket | undefined;
+  readonly target: Target;
+  readonly placedAt: number;
+  readonly isConnected: boolean;
+  readonly fail: (error: RoomcastError) => void;
+}
+
 /** Keeps `socket.rooms` equal to the socket's rooms in the log, plus this process's changes that are on their way. */
 export class Membership {
   /** The changes that the node's last report may not include, by room. */
@@ -83,7 +91,7 @@ export class Membership {
   private readonly early = new Map<unknown, boolean>();
   private reported = "";
 
-  constructor(private readonly uplink: Uplink, private readonly connection: Connection) {}
+  constructor(private readonly uplink: Uplink, private readonly connection: Member) {}
 
   private get rooms(): Set<unknown> {
     return this.connection.socket?.rooms ?? new Set();
@@ -127,11 +135,9 @@ export class Membership {
 
   /** Changes `socket.rooms` only. */
   apply(rooms: readonly unknown[], isJoin: boolean, change?: Change): void {
-    const { socket, channel } = this.connection;
+    const { socket } = this.connection;
     if (!socket) return;
     for (const room of rooms) {
-      // Without a channel, no report removes old entries.
-      if (!channel && this.changes.size > 2 * NAMES_MAX) this.changes.clear();
       const known = spellings(room).filter((name) => this.rooms.has(name));
       if (change && (isJoin || known.length)) this.changes.set(nameOf(room), change);
       if (!isJoin) for (const name of known) void Adapter.prototype.del.call(socket.nsp.adapter, socket.id, name);

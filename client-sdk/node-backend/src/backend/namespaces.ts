@@ -3,14 +3,14 @@ import type { Hello } from "../protocol/roomcast/v1/Hello.js";
 import type { Operation } from "../protocol/roomcast/v1/Operation.js";
 import type { Registration } from "../protocol/roomcast/v1/Registration.js";
 import { PRIVATE_PREFIX } from "../rooms.js";
-import { chunks } from "./batches.js";
+import type { Link } from "./link.js";
+import type { Operations } from "./operations.js";
 import { matches } from "./pattern.js";
-import type { Uplink } from "./uplink.js";
 
 /** Socket.IO creates this namespace in every server. */
 export const MAIN = "/";
 const NAMESPACES_MAX = 65_536, NAME_BYTES_MAX = 256;
-/** At protocol level 1, a stream has a fixed list of at most this many namespaces. */
+/** A Hello has at most this many registrations. The first one lists the remaining names. */
 const REGISTRATIONS_MAX = 64;
 /** A node names the first namespace that the token does not allow, with at most 200 characters. */
 const FORBIDDEN = new RegExp(`${OUTSIDE_TOKEN} and cannot use the namespace (.+)`), NAMED_LENGTH_MAX = 200;
@@ -32,15 +32,11 @@ export class Namespaces {
   private patterns: string[] = [];
   /** The names that rely on a pattern which the nodes may still reject. */
   private readonly covered = new Set<string>();
-  /** The names that belong to the main stream. */
-  private names: string[] = [];
-  /** How many of them its Hello has listed. */
-  private listed = 0;
   private isOutdated = false;
   /** The last registration, until it has a result. */
   private registration: Operation | undefined;
 
-  constructor(private readonly uplink: Uplink) {}
+  constructor(private readonly link: () => Link, private readonly operations: Operations, private readonly report: (error: RoomcastError) => void) {}
 
   get isEmpty(): boolean {
     return !this.served.size;
@@ -60,7 +56,7 @@ export class Namespaces {
   serve(name: string): void {
     if (this.served.has(name) || this.forbidden.has(name)) return;
     if (name !== MAIN && this.patterns.some((pattern) => matches(pattern, name))) {
-      const isUnconfirmed = !this.uplink.link.welcome || this.registration !== undefined;
+      const isUnconfirmed = !this.link().welcome || this.registration !== undefined;
       if (isUnconfirmed && this.covered.size < NAMESPACES_MAX) this.covered.add(name);
     } else if (!/^[/*][^,?\p{Cc}]*$/u.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX) {
       this.reject([name], `expected: at most ${String(NAME_BYTES_MAX)} bytes without commas, question marks and control characters`);
@@ -68,7 +64,6 @@ export class Namespaces {
       this.reject([name], `a process can name ${String(NAMESPACES_MAX)} namespaces; use a regular expression in io.of`);
     } else {
       this.served.add(name);
-      this.names.push(name);
       if (name.includes("*")) this.patterns.push(name);
       this.failure = undefined;
       this.changed();
@@ -79,11 +74,10 @@ export class Namespaces {
   dropForbidden(reason: string): boolean {
     const named = FORBIDDEN.exec(reason)?.[1];
     if (named === undefined) return false;
-    const name = this.served.has(named) || named.length < NAMED_LENGTH_MAX ? named : this.names.find((other) => other.startsWith(named));
+    const name = this.served.has(named) || named.length < NAMED_LENGTH_MAX ? named : [...this.served].find((other) => other.startsWith(named));
     if (name === undefined) return false;
     if (!this.served.delete(name)) return false;
     this.forbidden.add(name);
-    this.names = this.names.filter((other) => other !== name);
     this.patterns = this.patterns.filter((other) => other !== name);
     this.reject([name], reason);
     for (const other of [...this.covered]) if (matches(name, other) && this.covered.delete(other)) this.serve(other);
@@ -94,8 +88,8 @@ export class Namespaces {
 
   private giveUp(): void {
     this.failure = new RoomcastError("forbidden", "the token allows none of the application's namespaces; add them to the token, and restart");
-    this.uplink.report(this.failure);
-    this.uplink.link.redial();
+    this.report(this.failure);
+    this.link().redial();
     this.setEmptied();
     this.emptied = this.nextEmptied();
   }
@@ -116,48 +110,37 @@ export class Namespaces {
 
   /** Starts again after `io.close()`. */
   reset(): void {
-    [this.isStarting, this.isDraining, this.names] = [true, false, [...this.served]];
+    [this.isStarting, this.isDraining] = [true, false];
   }
 
   /** The part of a new stream's Hello. */
   hello(): Hello {
-    [this.listed, this.isOutdated] = [Math.min(this.names.length, REGISTRATIONS_MAX), false];
+    this.isOutdated = false;
     return this.describe();
   }
 
   welcomed(): void {
-    if (this.isOutdated || !this.uplink.hasChannels) this.changed();
+    if (this.isOutdated) this.changed();
   }
 
   private describe(): Hello {
-    return { namespaces: registrations(this.names), draining: this.isStarting || this.isDraining };
+    return { namespaces: registrations([...this.served]), draining: this.isStarting || this.isDraining };
   }
 
   private changed(): void {
-    const { link, operations, hasChannels } = this.uplink;
     this.isOutdated = true;
-    if (!link.welcome) return;
-    if (!hasChannels) queueMicrotask(() => { this.openStreams(); });
-    else if (!this.registration || !operations.isQueued(this.registration)) {
-      // The list is read when the operation is sent.
-      const describe = () => this.describe();
-      const registration = this.registration = { get register() { return describe(); } };
-      operations.submit(registration, "ordered", ({ error }) => {
-        if (this.registration === registration) this.registration = undefined;
-        if (error && !this.dropForbidden(error.message) && !this.isDraining) this.reject(this.names.slice(-1), error.message);
-      });
-    }
-  }
-
-  private openStreams(): void {
-    for (const names of chunks(this.names.splice(this.listed), REGISTRATIONS_MAX)) {
-      if (this.isDraining || this.uplink.addStream(registrations(names))) continue;
-      this.reject(names, "more namespaces need feature level 5, or a regular expression in io.of");
-    }
+    if (!this.link().welcome || (this.registration && this.operations.isQueued(this.registration))) return;
+    // The list is read when the operation is sent.
+    const describe = () => this.describe();
+    const registration = this.registration = { get register() { return describe(); } };
+    this.operations.submit(registration, "ordered", ({ error }) => {
+      if (this.registration === registration) this.registration = undefined;
+      if (error && !this.dropForbidden(error.message) && !this.isDraining) this.reject([...this.served].slice(-1), error.message);
+    });
   }
 
   private reject(names: string[], reason: string): void {
-    for (const name of names) this.uplink.report(new RoomcastError("invalid", `the namespace ${JSON.stringify(name)} is not served: ${reason}`));
+    for (const name of names) this.report(new RoomcastError("invalid", `the namespace ${JSON.stringify(name)} is not served: ${reason}`));
   }
 }
 

@@ -177,9 +177,7 @@ export class Operations {
     if (!found?.isSent) return;
     const { lane } = found;
     if (found.mode !== "once") lane.inFlight--;
-    // At protocol level 1, the end of a socket has the code of a temporary failure.
-    const isGone = found.operation.setData && error?.message.includes("socket is gone");
-    if (error && !isGone && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
+    if (error && (found.mode === "once" ? error.code === "unavailable" && found.operation.ask : PASSING.has(error.code))) {
       found.isSent = false;
       this.failed(lane, error);
     } else if (!found.change) this.finish(found, result);

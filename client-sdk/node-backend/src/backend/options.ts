@@ -5,9 +5,9 @@ import type { BridgeOptions } from "../bridge.js";
 import { checkInternals, guardsOf } from "../internals.js";
 import { checkNodesOptions, warn, type NodesOptions } from "../nodes.js";
 import { checkChannel, checkCommonOptions, invalidOption, NODES_OPTIONS } from "../options.js";
+import type { Limits__Output } from "../protocol/roomcast/v1/Limits.js";
 import { versionOf } from "../versions.js";
 import type { Identify } from "./identity.js";
-import type { Uplink } from "./uplink.js";
 
 export interface RoomcastOptions extends NodesOptions, BridgeOptions {
   /** Required with `bridge`: the `channel` of the adapter servers. */
@@ -53,7 +53,7 @@ const OWN_OPTIONS = [...NODES_OPTIONS, "name", "adopt", "clients", "namespaces",
 /** The server options without effect, each with Socket.IO's default and the nodes' setting that replaces it. */
 const IGNORED: Record<string, [unknown, string?]> = {
   adapter: [undefined],
-  addTrailingSlash: [true, "path_slash"],
+  addTrailingSlash: [true, "path"],
   allowEIO3: [false, "allow_eio3"],
   allowUpgrades: [true],
   connectTimeout: [45_000, "connect_timeout"],
@@ -109,12 +109,7 @@ export function warnOfOptions(options: Partial<ServerOptions>): void {
 }
 
 /** Warns of what the cluster does not provide. */
-export function warnOfLimits({ hasChannels, limits }: Uplink, maxDisconnectionDuration = 0, maxHttpBufferSize = 0): void {
-  if (!hasChannels) {
-    warn("roomcast: the cluster is below feature level 5, so acknowledgements can be reordered and a deploy can lose events; "
-      + "restart this process after the upgrade");
-    return;
-  }
+export function warnOfLimits(limits: Limits__Output, maxDisconnectionDuration = 0, maxHttpBufferSize = 0): void {
   if (maxDisconnectionDuration && maxDisconnectionDuration !== limits.resumeWindowMs) {
     warn(`roomcast: \`maxDisconnectionDuration\` has no effect; the nodes' setting \`resume_window\` is ${String(limits.resumeWindowMs)} ms`);
   }

@@ -6,8 +6,7 @@ import type { Handshake__Output } from "../protocol/roomcast/v1/Handshake.js";
 /** The first request of a client's connection, as the node has told it: for middlewares that read headers. */
 export type HandshakeRequest = IncomingMessage & { transportName: string; isPolling: boolean };
 
-/** `isWebSocket` is undefined if the node does not report the transport. */
-export function requestOf(handshake: Handshake__Output | null, path: string, isWebSocket: boolean | undefined): HandshakeRequest {
+export function requestOf(handshake: Handshake__Output | null, path: string, isWebSocket: boolean): HandshakeRequest {
   // The nodes keep these two to themselves.
   const query: Record<string, string> = { EIO: "4", transport: isWebSocket ? "websocket" : "polling" };
   for (const { name, value } of handshake?.query ?? []) query[name] = value;
@@ -28,5 +27,5 @@ export function requestOf(handshake: Handshake__Output | null, path: string, isW
   request.method = "GET";
   request.url = `${path}/?${new URLSearchParams(query).toString()}`;
   request.complete = true;
-  return Object.assign(withQuery(request, query), { transportName: query.transport ?? "polling", isPolling: isWebSocket === false });
+  return Object.assign(withQuery(request, query), { transportName: query.transport ?? "polling", isPolling: !isWebSocket });
 }

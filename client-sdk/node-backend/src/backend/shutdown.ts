@@ -1,11 +1,15 @@
 // `io.close()`: ends this process's part without losing a client's event.
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { RoomcastError } from "../errors.js";
-import { within } from "../sending.js";
-import type { Application } from "./application.js";
+import { until, within } from "../sending.js";
+import type { Admissions } from "./admissions.js";
 import { Kind } from "./channel.js";
 import type { Connection } from "./connection.js";
+import type { Connections } from "./connections.js";
+import type { Activity } from "./handlers.js";
+import type { Phase } from "./phase.js";
 import { disconnectQuietly } from "./quiet.js";
+import type { Uplink } from "./uplink.js";
 
 /** The default of the option `gracePeriodMs`. */
 const GRACE_PERIOD_MS = 10_000;
@@ -15,27 +19,34 @@ const HANDLERS_MS = 3000;
 const UPGRADE_MS = 2000;
 /** How long clients may take to leave after that. */
 const LEAVE_MS = 9000;
-/** How long the socket of a client that has left waits for its middlewares. By default, a client reconnects after 500 ms at the earliest. */
-const LAST_EVENTS_MS = 300;
 /** How long the cluster may take for each of the other steps. */
 const CLUSTER_MS = 5000;
 /** How long handlers that return no promise may pause before their next emit. */
 const LINGER_MS = 100;
-const POLL_MS = 5;
 export const SHUTTING_DOWN = "server shutting down";
 
-export async function shutDown(application: Application, closeServer: () => void, gracePeriodMs = GRACE_PERIOD_MS): Promise<void> {
-  const { uplink, connections, admissions } = application, hadClients = connections.all().length > 0, startedAt = Date.now();
+/** The parts of a server that a stop drains. */
+export interface Parts {
+  readonly uplink: Uplink;
+  readonly connections: Connections;
+  readonly admissions: Admissions;
+  readonly phase: Phase;
+  /** The work of `waitUntil`. */
+  readonly declaredWork: Activity;
+}
+
+export async function shutDown(parts: Parts, closeServer: () => void, gracePeriodMs = GRACE_PERIOD_MS): Promise<void> {
+  const { uplink, connections, admissions, phase, declaredWork } = parts, hadClients = connections.all().length > 0, startedAt = Date.now();
   uplink.namespaces.drain();
   await within(hadClients ? CLUSTER_MS : 0, uplink.committed());
-  if (!application.adopts) await releaseClients(application);
-  application.hasStopped = true;
+  if (!phase.adopts) await releaseClients(connections, admissions);
+  phase.hasStopped = true;
   const deadline = Date.now() + HANDLERS_MS;
-  const haveFinished = () => !application.listeners.isRunningSince(startedAt) && !application.declaredWork.isRunning;
+  const haveFinished = () => !connections.listeners.isRunningSince(startedAt) && !declaredWork.isRunning;
   const graceEnd = Date.now() + gracePeriodMs;
   await until(gracePeriodMs, () => haveFinished() && (Date.now() > deadline || connections.all().every((it) => !isBusy(it) || it.isEnding)));
   const isCutOff = !haveFinished();
-  if (isCutOff) await reportUnfinished(application, gracePeriodMs);
+  if (isCutOff) await reportUnfinished(uplink, gracePeriodMs);
   await until(CLUSTER_MS, () => !uplink.outgoing.busy.size);
   // These clients stay connected, so the events of their `disconnect` handlers would be untrue.
   for (const connection of connections.all()) {
@@ -43,28 +54,28 @@ export async function shutDown(application: Application, closeServer: () => void
     disconnectQuietly(() => { connections.remove(connection, SHUTTING_DOWN); });
   }
   closeServer();
-  const isIdle = () => !application.reads.size && uplink.operations.isDrained;
+  const isIdle = () => !connections.reads.size && uplink.operations.isDrained;
   await until(CLUSTER_MS, isIdle);
   if (hadClients) await sleep(LINGER_MS).then(() => until(CLUSTER_MS, isIdle));
-  await (application.isPausing ? uplink.leave() : uplink.close());
-  for (const connection of [...admissions.entering.values()]) connection.closed("transport close");
+  await (phase.isPausing ? uplink.leave() : uplink.close());
+  for (const connection of [...connections.entering.values()]) connection.closed("transport close");
   admissions.orphans.clear();
   // The `disconnect` listeners above have only just started. They finish after the uplink, so that none of their events leaves.
   await until(graceEnd - Date.now(), haveFinished);
-  if (!isCutOff && !haveFinished()) await reportUnfinished(application, gracePeriodMs);
+  if (!isCutOff && !haveFinished()) await reportUnfinished(uplink, gracePeriodMs);
 }
 
-async function reportUnfinished({ uplink }: Application, gracePeriodMs: number): Promise<void> {
+async function reportUnfinished(uplink: Uplink, gracePeriodMs: number): Promise<void> {
   uplink.report(new RoomcastError("timeout", `the server closes with unfinished handlers; gracePeriodMs is ${String(gracePeriodMs)}`));
   // The report is asynchronous, and the application may exit as soon as `io.close()` resolves.
   await setImmediate();
 }
 
 /** Asks each client to reconnect, and handles its events until it has left. */
-async function releaseClients({ connections, admissions }: Application): Promise<void> {
+async function releaseClients(connections: Connections, admissions: Admissions): Promise<void> {
   const asked = new Set<Connection>(), deadline = Date.now() + HANDLERS_MS;
   await until(HANDLERS_MS + LEAVE_MS, () => {
-    const remaining = connections.all().filter(({ channel, isEnding }) => channel && !isEnding), isLate = Date.now() > deadline;
+    const remaining = connections.all().filter(({ isEnding }) => !isEnding), isLate = Date.now() > deadline;
     for (const connection of remaining) {
       if (asked.has(connection) || ((isBusy(connection) || mayUpgrade(connection)) && !isLate)) continue;
       asked.add(connection);
@@ -74,15 +85,6 @@ async function releaseClients({ connections, admissions }: Application): Promise
   });
 }
 
-/** Ends the socket of a client that has left in order to reconnect. */
-export async function endReleased({ connections }: Application, connection: Connection, reason: string): Promise<void> {
-  connection.isReleased = true;
-  await until(LAST_EVENTS_MS, () => !connection.handlers.middlewares.isRunning);
-  // After a stall of this process, the middlewares' own timers are due too.
-  await setImmediate();
-  connections.end(connection, reason);
-}
-
 function isBusy({ acksDue, handlers }: Connection): boolean {
   return acksDue > 0 || handlers.connecting.isRunning || handlers.middlewares.isRunning || handlers.listeners.isRunning;
 }
@@ -90,8 +92,4 @@ function isBusy({ acksDue, handlers }: Connection): boolean {
 /** Before its upgrade, a client queues events between requests. It discards them when its connection closes. */
 function mayUpgrade({ transport, placedAt }: Connection): boolean {
   return transport.name !== "websocket" && Date.now() < placedAt + UPGRADE_MS;
-}
-
-async function until(ms: number, holds: () => boolean): Promise<void> {
-  for (const deadline = Date.now() + ms; !holds() && Date.now() < deadline;) await sleep(POLL_MS);
 }

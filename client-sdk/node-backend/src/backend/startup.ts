@@ -6,7 +6,6 @@ const WARNING_MS = 3000;
 
 /** Applications add their authentication at any time before `listen()`, so only that call or `start()` starts a server. */
 export class Startup {
-  hasStarted = false;
   private isFinished = false;
   private readonly listeners = new Set<Listener>();
   private warning: NodeJS.Timeout | undefined;
@@ -31,7 +30,6 @@ export class Startup {
   readonly start = (): void => {
     if (this.isFinished) return;
     this.finish();
-    this.hasStarted = true;
     this.started();
   };
 

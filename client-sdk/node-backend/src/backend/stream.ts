@@ -1,5 +1,6 @@
 import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
+import { describeMismatch, VERSION_HEADER } from "../mismatch.js";
 import type { NodesOptions } from "../nodes.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
@@ -25,6 +26,8 @@ export function urlOf(address: string): URL {
 export class Stream {
   /** Resolves with the reason after the stream has ended. The reason is empty for a normal end. */
   readonly ended: Promise<string>;
+  /** Set if the stream has ended because the node is too old. None of its messages was passed on. */
+  mismatch: string | undefined;
   private readonly session: ClientHttp2Session;
   private readonly call: ClientHttp2Stream;
   private readonly pinging: NodeJS.Timeout;
@@ -32,6 +35,8 @@ export class Stream {
   private missingBytes = 0;
   private silentPings = 0;
   private reason: string | undefined;
+  /** What the response's headers say against the version. It counts only if a node has sent them, and not a proxy. */
+  private objection: string | undefined;
 
   constructor(address: string, { token, ca }: NodesOptions, private readonly received: (messages: ToBackend__Output[]) => void) {
     const options = { ca, autoSelectFamily: true, maxSessionMemory: SESSION_MEMORY_MAX, settings: { initialWindowSize: WINDOW_BYTES } };
@@ -45,10 +50,12 @@ export class Stream {
     });
     const fail = ({ message }: Error) => { this.close(`${message} (expected: the API address of a running node)`); };
     const readStatus = (headers: IncomingHttpHeaders) => {
+      if (headers["roomcast-code"] !== undefined) this.mismatch = this.objection;
       if (headers["grpc-status"] !== undefined) this.reason ??= unescape(String(headers["grpc-message"] ?? ""));
       else if (headers["content-type"] !== "application/grpc") fail(new Error("the response is not gRPC"));
     };
     session.on("error", fail);
+    this.call.on("response", (headers) => { this.objection = describeMismatch(address, headers[VERSION_HEADER]?.toString()); });
     this.call.on("error", fail).on("response", readStatus).on("trailers", readStatus);
     this.call.on("data", (chunk: Buffer) => { this.read(chunk); }).on("end", () => { this.close(CLOSED); });
     this.pinging = setInterval(() => { this.ping(); }, PING_MS);
@@ -86,6 +93,11 @@ export class Stream {
   }
 
   private read(chunk: Buffer): void {
+    if (this.objection) {
+      if (this.reason === undefined) this.mismatch = this.objection;
+      this.close("");
+      return;
+    }
     this.silentPings = 0;
     this.missingBytes -= chunk.length;
     this.chunks.push(chunk);

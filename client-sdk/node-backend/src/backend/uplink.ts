@@ -1,24 +1,24 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { report, RoomcastError } from "../errors.js";
+import { MISMATCH } from "../mismatch.js";
+import type { NodesOptions } from "../nodes.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Limits__Output } from "../protocol/roomcast/v1/Limits.js";
-import type { Registration } from "../protocol/roomcast/v1/Registration.js";
 import type { Report__Output } from "../protocol/roomcast/v1/Report.js";
 import type { Target } from "../protocol/roomcast/v1/Target.js";
 import { eventBytes, within } from "../sending.js";
 import type { NamedEvent } from "../text.js";
-import { Outgoing } from "./channel.js";
 import { Link, type Call } from "./link.js";
 import { Namespaces } from "./namespaces.js";
 import { Operations, PENDING_MAX } from "./operations.js";
-import type { RoomcastOptions } from "./options.js";
+import { Outgoing } from "./outgoing.js";
 import { Routes } from "./routes.js";
 
 export interface UplinkHandler {
   called: (call: Call) => void;
   reported: (report: Report__Output) => void;
-  welcomed: (link: Link) => void;
+  welcomed: () => void;
   abandoned: (admission: number) => void;
   routeDied: (route: number) => Promise<unknown>;
   beforeWrite: () => void;
@@ -28,8 +28,6 @@ export interface UplinkHandler {
 const WIDEST: Limits__Output = { eventBytesMax: 4_000_000, roomsPerSocketMax: 100_000, roomNameBytesMax: 1024, resumeWindowMs: 0 };
 /** The most concurrent calls. A slow middleware holds one. */
 const WINDOW = 4096;
-/** The most further streams for namespaces at protocol level 1. */
-const EXTRA_STREAMS_MAX = 15;
 /** How long unfinished work on a background link keeps the process alive. */
 const BACKGROUND_MS = 5000, POLL_MS = 20;
 const VOLATILE = 1;
@@ -38,21 +36,19 @@ const VOLATILE = 1;
 export class Uplink {
   link: Link;
   limits = WIDEST;
-  /** Whether the last node offered protocol level 2. */
-  hasChannels = true;
   isClosed = false;
+  /** Set after a node has turned out to be too old. Every operation then fails. */
+  mismatch: string | undefined;
   readonly operations = new Operations(() => this.link);
-  readonly outgoing = new Outgoing(this);
-  readonly namespaces = new Namespaces(this);
+  readonly outgoing = new Outgoing(() => this.link);
+  readonly namespaces = new Namespaces(() => this.link, this.operations, (error) => { this.report(error); });
   readonly routes: Routes;
-  /** Streams that only receive calls. */
-  private extraLinks: Link[] = [];
   private readonly name: string;
   private instance = "";
   private keys = 0;
   private keepingAlive: Promise<void> | undefined;
 
-  constructor(private readonly options: RoomcastOptions, private readonly handler: UplinkHandler) {
+  constructor(private readonly options: NodesOptions & { name?: string | undefined }, private readonly handler: UplinkHandler) {
     this.name = options.name ?? "socket.io";
     this.routes = new Routes(handler.routeDied);
     this.link = this.connect();
@@ -65,11 +61,11 @@ export class Uplink {
       isNeeded: () => !this.namespaces.isEmpty || this.operations.size > 0,
       hello: () => ({ ...this.namespaces.hello(), name: this.name, window: WINDOW, instance: this.instance, attempt: ++attempt }),
       rejected: (reason) => this.namespaces.dropForbidden(reason),
-      welcomed: ({ level, limits }) => {
-        [this.hasChannels, this.limits] = [level > 1, (level > 1 ? limits : null) ?? WIDEST];
+      welcomed: ({ limits }) => {
+        this.limits = limits ?? WIDEST;
         this.namespaces.welcomed();
         this.routes.startTimers();
-        this.handler.welcomed(this.link);
+        this.handler.welcomed();
       },
       called: this.handler.called,
       notified: ({ result, reports, route, limits, abandoned }) => {
@@ -84,17 +80,24 @@ export class Uplink {
         this.routes.suspend();
         this.operations.lost();
       },
+      mismatched: (message) => {
+        this.mismatch = message;
+        this.report(new RoomcastError(MISMATCH, message));
+        // No node will reach this process again, so its sockets end.
+        this.routes.startTimers();
+        this.link.schedule();
+      },
       collect: () => this.collect(),
     }, isBackground);
   }
 
   private collect(): FromBackend[] {
     this.handler.beforeWrite();
-    const packets = this.outgoing.collect();
+    const messages = this.outgoing.collect();
+    if (this.mismatch) this.operations.fail(() => true, MISMATCH, this.mismatch);
     if (this.isClosed && !this.link.welcome) this.operations.fail(() => true, "closed", "the server is closed");
     if (this.link.isBackground) this.keepAlive();
     if (!this.link.welcome) return [];
-    const messages = this.hasChannels ? packets : [];
     this.operations.collect(messages);
     return messages;
   }
@@ -111,24 +114,16 @@ export class Uplink {
     })();
   }
 
-  /** Opens a stream for more namespaces. Returns false at the limit. */
-  addStream(namespaces: Registration[]): boolean {
-    if (this.extraLinks.length >= EXTRA_STREAMS_MAX) return false;
-    const welcomed = () => { this.handler.welcomed(link); }, { isBackground } = this.link;
-    const link = new Link(this.options, { hello: () => ({ name: this.name, namespaces }), welcomed, called: this.handler.called }, isBackground);
-    this.extraLinks.push(link);
-    return true;
-  }
-
-  /** Whether a backend ID belongs to a stream of this process. */
+  /** Whether a backend ID belongs to the stream of this process. */
   isOwn(backend: string): boolean {
-    return [this.link, ...this.extraLinks].some(({ welcome }) => welcome?.backendId === backend);
+    return this.link.welcome?.backendId === backend;
   }
 
   async ready(): Promise<void> {
     // An application may await this before it declares its first namespace.
     if (this.namespaces.isEmpty) await nextTurn();
     if (!this.namespaces.isEmpty) await Promise.race([this.registered(), this.namespaces.emptied]);
+    if (this.mismatch) throw new RoomcastError(MISMATCH, this.mismatch);
     if (this.namespaces.failure) throw this.namespaces.failure;
   }
 
@@ -140,7 +135,6 @@ export class Uplink {
       before = this.namespaces.forbidden.size;
       await this.committed();
     }
-    await Promise.all(this.extraLinks.map(({ ready }) => ready));
   }
 
   /** Resolves after the emits, joins and leaves so far are committed, by default in all namespaces. */
@@ -190,14 +184,14 @@ export class Uplink {
     return this.leave();
   }
 
-  /** Ends the streams. Unless the uplink is closed, operations wait for `reopen`. */
+  /** Ends the stream. Unless the uplink is closed, operations wait for `reopen`. */
   async leave(): Promise<void> {
-    await Promise.all([this.link, ...this.extraLinks.splice(0)].map((link) => link.close()));
+    await this.link.close();
     this.link.schedule();
   }
 
   reopen({ isBackground }: { isBackground: boolean }): void {
-    this.isClosed = false;
+    [this.isClosed, this.mismatch] = [false, undefined];
     this.namespaces.reset();
     this.link = this.connect(isBackground);
     this.link.schedule();

@@ -7,9 +7,7 @@ import type { Echo } from "./channel.js";
 import { orEmpty } from "./codec.js";
 import { Delivery, type Ack } from "./delivery.js";
 import type { Hub, Member } from "./hub.js";
-import {
-  EMITTER_UID, isReplayed, recordOf, toOptions, toSelector, type Broadcast, type ChannelRecord, type Entry, type Message, type Packet,
-} from "./records.js";
+import { isReplayed, toOptions, toSelector, type Broadcast, type ChannelRecord, type Entry, type Message, type Packet } from "./records.js";
 import { Sessions } from "./sessions.js";
 
 /** How long a request waits for the cluster, in addition to the time that it takes to notice a dead server. */
@@ -33,7 +31,6 @@ export class NamespaceAdapter extends Adapter implements Member {
     this.sessions = new Sessions(nsp, hub);
     this.delivery = new Delivery(this, hub.channel, (socket, offset) => { this.sessions.sent(socket, offset); });
     hub.add(nsp.name, this);
-    this.send({ type: MessageType.INITIAL_HEARTBEAT });
     // A client that connected sooner would miss the broadcasts of other servers.
     nsp.use((_, next) => {
       if (hub.starting) void hub.starting.then(() => { next(); });
@@ -42,20 +39,19 @@ export class NamespaceAdapter extends Adapter implements Member {
     nsp.prependListener("connect", (socket: Socket) => {
       if (nsp.adapter !== this) return;
       // A closed adapter receives no broadcasts, so the client must reconnect, and its session must not advance.
-      if (this.closed) process.nextTick(() => { this.sessions.drop(socket); });
+      if (this.closed || hub.channel.closed) process.nextTick(() => { this.sessions.drop(socket); });
       else this.delivery.connect(socket, this.sessions.connect(socket));
     });
   }
 
   override close(): Promise<void> {
-    if (!this.closed) this.send({ type: MessageType.ADAPTER_CLOSE });
     this.closed = true;
     this.sessions.close();
     return this.hub.remove(this.nsp.name, this);
   }
 
   override serverCount(): Promise<number> {
-    return this.hub.channel.ready.then(() => 1 + this.hub.peers.of(this.nsp.name).length);
+    return this.hub.channel.ready.then(() => 1 + this.hub.peers.uids.length);
   }
 
   override broadcast(packet: Packet, options: BroadcastOptions): void {
@@ -75,7 +71,6 @@ export class NamespaceAdapter extends Adapter implements Member {
       return;
     }
     data.requestId = this.hub.requests.add({
-      nsp: this.nsp.name,
       timeoutMs: options.flags?.timeout ?? 0,
       onResponse: (message) => { counted(message?.type === MessageType.BROADCAST_CLIENT_COUNT ? message.data.clientCount : 0); },
       onAck: ack,
@@ -101,12 +96,11 @@ export class NamespaceAdapter extends Adapter implements Member {
 
   /** Never rejects, because applications that were written for one server do not expect that. */
   override fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
-    const { hub, nsp: { name } } = this;
+    const { hub } = this;
     let sockets: unknown[] = ownSockets(this, options);
-    if (options.flags?.local || (!hub.starting && !hub.peers.of(name).length)) return Promise.resolve(sockets);
+    if (options.flags?.local || (!hub.starting && !hub.peers.uids.length)) return Promise.resolve(sockets);
     return new Promise((resolve) => {
       const requestId = hub.requests.add({
-        nsp: name,
         timeoutMs: options.flags?.timeout ?? this.requestMs,
         onResponse: (message) => {
           if (message?.type === MessageType.FETCH_SOCKETS_RESPONSE) sockets = sockets.concat(message.data.sockets);
@@ -127,7 +121,6 @@ export class NamespaceAdapter extends Adapter implements Member {
     }
     const ack = packet.pop() as Ack, responses: unknown[] = [];
     const requestId = this.hub.requests.add({
-      nsp: this.nsp.name,
       timeoutMs: this.requestMs,
       patienceMs: SERVER_ACK_MS,
       onResponse: (message) => {
@@ -231,8 +224,7 @@ export class NamespaceAdapter extends Adapter implements Member {
     return this.hub.channel.send(this.record(message));
   }
 
-  /** Earlier releases wait for responses from every `uid` that they see, so a closed adapter does not name itself. */
   private record(message: Message): ChannelRecord {
-    return recordOf(this.nsp.name, this.closed ? EMITTER_UID : this.uid, message);
+    return { nsp: this.nsp.name, message };
   }
 }

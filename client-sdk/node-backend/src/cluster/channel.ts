@@ -1,16 +1,16 @@
 import { randomBytes } from "node:crypto";
 import { EventEmitter } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
-import { report, RoomcastError } from "../errors.js";
+import { naming, report, RoomcastError } from "../errors.js";
 import { Follower } from "../follower.js";
 import type { Outcome, Publish } from "../lane.js";
+import { MISMATCH } from "../mismatch.js";
 import { Nodes, warn, type NodesOptions } from "../nodes.js";
 import { Outbox } from "../outbox.js";
 import type { Followed__Output } from "../protocol/roomcast/v1/Followed.js";
 import { eventBytes } from "../sending.js";
 import { WaitReporter } from "../waits.js";
 import { Backlog, type BacklogOptions } from "./backlog.js";
-import { naming } from "./caller.js";
 import { decode, Decoder, toJob } from "./codec.js";
 import { eventName, PULSES_ROOM, type ChannelRecord, type Entry } from "./records.js";
 
@@ -23,6 +23,8 @@ interface Events {
   /** Every record, in log order. `echoed` is true if the record was also passed to its `Echo`. */
   entry: [entry: Entry, echoed: boolean];
   gap: [];
+  /** The channel has closed, because a node is too old. */
+  mismatch: [];
 }
 
 const PAST_PULSES = 500;
@@ -73,6 +75,7 @@ export class Channel extends EventEmitter<Events> {
         this.follower?.expect(outcome);
         return;
       }
+      this.checkMismatch();
       if (!this.closed || name !== undefined) this.report(naming(outcome, name));
       this.settle(mark);
     };
@@ -121,11 +124,26 @@ export class Channel extends EventEmitter<Events> {
     for (const mark of [...this.echoes.keys()]) this.settle(mark);
   }
 
+  private checkMismatch(): void {
+    const { stopped } = this.outbox.caller;
+    if (stopped?.code === MISMATCH) this.giveUp(stopped.message);
+  }
+
+  /** Closes the channel, because a node is too old. */
+  readonly giveUp = (message: string): void => {
+    if (this.closed) return;
+    this.report(new RoomcastError(MISMATCH, message));
+    this.outbox.stop({ code: MISMATCH, message });
+    this.close();
+    this.emit("mismatch");
+  };
+
   private async start(): Promise<void> {
     const wait = { namespace: this.namespace, since: performance.now(), reason: "the adapter has not read its channel yet, so clients wait" };
     new WaitReporter(() => this.early ? [wait] : []).watch();
     for (;;) {
       const page = await this.outbox.caller.history({ namespace: this.namespace, room: PULSES_ROOM, last: PAST_PULSES });
+      this.checkMismatch();
       if (this.closed) break;
       if (page instanceof RoomcastError) {
         warn(`${page.message} (the adapter cannot read its channel, so clients wait)`);
@@ -134,7 +152,7 @@ export class Channel extends EventEmitter<Events> {
       }
       for (const { event, at } of page.events) this.emit("pastPulse", decode(event) ?? { nsp: "" }, at);
       this.position = page.offset;
-      this.follower = new Follower(this.nodes, this.namespace, page.offset, (item, gap) => { this.receive(item, gap); });
+      this.follower = new Follower(this.nodes, this.namespace, page.offset, (item, gap) => { this.receive(item, gap); }, this.giveUp);
       break;
     }
     for (const job of this.early ?? []) this.outbox.push(job);

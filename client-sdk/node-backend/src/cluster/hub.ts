@@ -44,12 +44,12 @@ export class Hub {
 
   constructor(readonly settings: Settings, private readonly recovers: () => boolean) {
     const channel = this.channel = new Channel(settings, settings.channel);
-    this.peers = new Peers(channel, settings.heartbeatTimeout, (nsp) => this.members.has(nsp), (uid) => { this.requests.peerGone(uid); });
+    this.peers = new Peers(channel, settings.heartbeatTimeout, () => this.members.has("/"), (uid) => { this.requests.peerGone(uid); });
     this.requests = new Requests(channel, this.peers);
     this.journals = new Journals(channel);
     channel.on("entry", (entry, echoed) => { this.route(entry, echoed); }).on("gap", () => {
       this.onGap("they expired or the cluster was restored from a backup");
-    });
+    }).on("mismatch", () => { this.dropClients(); });
     this.starting = this.peers.pulse("hello").then(() => { this.starting = undefined; });
     this.timer = setInterval(() => { this.tick(); }, Math.min(TICK_MS, settings.heartbeatInterval));
   }
@@ -74,6 +74,10 @@ export class Hub {
 
   private onGap(reason: string): void {
     this.channel.report(new RoomcastError("gap", `the adapter has missed events, because ${reason}; its clients reconnect with new sessions`));
+    this.dropClients();
+  }
+
+  private dropClients(): void {
     this.requests.endAll();
     for (const member of [...this.members.values()]) member.onGap();
   }

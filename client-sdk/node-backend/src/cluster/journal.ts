@@ -89,7 +89,7 @@ export class Journal {
         else this.prepend(after, found);
         follower?.close();
         resolve();
-      });
+      }, this.channel.giveUp);
     }));
     follower?.close();
   }

@@ -1,18 +1,14 @@
-import { MessageType } from "socket.io-adapter";
 import { warn } from "../nodes.js";
 import type { Channel } from "./channel.js";
-import { EMITTER_UID, PULSES_ROOM, recordOf, type ChannelRecord } from "./records.js";
+import { PULSES_ROOM, type ChannelRecord } from "./records.js";
 
 /** A slower round trip through the log means that the cluster had trouble, which may have silenced the peers too. */
 const STALL_MS = 1000;
 
-/**
- * Tracks the other servers of the channel. A server sends one heartbeat for all its namespaces. Earlier releases have an id
- * and a heartbeat per namespace, and get such heartbeats in return.
- */
+/** Tracks the other servers of the channel. A server sends one heartbeat for all its namespaces. */
 export class Peers {
-  /** `nsp` is set for the peers of earlier releases. */
-  private readonly peers = new Map<string, { seenAt: number; nsp?: string | undefined }>();
+  /** When each server was last seen, by its ID. */
+  private readonly peers = new Map<string, number>();
   private stalledAt = 0;
   /** The end of the last round trip that took longer than `timeoutMs`. The other servers have queued their records meanwhile. */
   private outageEndedAt = 0;
@@ -22,23 +18,22 @@ export class Peers {
   constructor(
     private readonly channel: Channel,
     private readonly timeoutMs: number,
-    private readonly serves: (nsp: string) => boolean,
+    private readonly isServing: () => boolean,
     private readonly onGone: (uid: string) => void,
   ) {
     channel.on("pastPulse", ({ server = "", pulse }, at) => {
       if (pulse === "closed") this.peers.delete(server);
-      else if (Date.now() - at < timeoutMs) this.peers.set(server, { seenAt: Math.min(at, Date.now()) });
+      else if (Date.now() - at < timeoutMs) this.peers.set(server, Math.min(at, Date.now()));
     });
     channel.on("entry", ({ record }) => { this.receive(record); });
   }
 
-  /** The servers that respond to requests in a namespace. */
-  of(namespace: string): string[] {
-    return [...this.peers].flatMap(([uid, { nsp = namespace }]) => (nsp === namespace ? [uid] : []));
+  get uids(): string[] {
+    return [...this.peers.keys()];
   }
 
   seenAt(uid: string): number {
-    return this.peers.get(uid)?.seenAt ?? 0;
+    return this.peers.get(uid) ?? 0;
   }
 
   /** Sends a heartbeat if the last one has come back and is at least this old. */
@@ -50,7 +45,6 @@ export class Peers {
   async pulse(pulse: NonNullable<ChannelRecord["pulse"]>): Promise<void> {
     const sentAt = this.pulsedAt = Date.now();
     this.pulsing = true;
-    for (const nsp of new Set([...this.peers.values()].flatMap((peer) => peer.nsp ?? []))) this.greet(nsp);
     const echo = await new Promise((resolve) => {
       this.channel.send({ nsp: "", pulse }, resolve, [PULSES_ROOM, `server:${this.channel.uid}`]);
     });
@@ -58,7 +52,7 @@ export class Peers {
     if (!echo || Date.now() - sentAt > STALL_MS) this.stalledAt = Date.now();
     // Without an echo, this server has had a gap of its own, which may have hidden a peer's goodbye.
     if (echo && Date.now() - sentAt > this.timeoutMs) this.outageEndedAt = Date.now();
-    for (const [uid, { seenAt }] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.vanished(uid, seenAt);
+    for (const [uid, seenAt] of this.peers) if (sentAt - Math.max(seenAt, this.stalledAt) > this.timeoutMs) this.vanished(uid, seenAt);
   }
 
   /**
@@ -71,22 +65,12 @@ export class Peers {
     else warn(`roomcast: the adapter server ${uid} has vanished without \`io.close()\`, so its last broadcasts may be lost`);
   }
 
-  private receive({ server, pulse, message, nsp, lost }: ChannelRecord): void {
+  private receive({ server, pulse, lost }: ChannelRecord): void {
     if (lost !== undefined && this.peers.has(lost)) this.remove(lost);
-    const uid = server ?? message?.uid, isLegacy = server === undefined;
-    if (uid === undefined || uid === EMITTER_UID || uid === this.channel.uid) return;
-    if (pulse === "closed" || (isLegacy && message?.type === MessageType.ADAPTER_CLOSE)) {
-      this.remove(uid);
-      return;
-    }
-    const isKnown = this.peers.has(uid);
-    if (isKnown || isLegacy || pulse) this.peers.set(uid, { seenAt: Date.now(), nsp: isLegacy ? nsp : undefined });
-    if (isLegacy && !isKnown) this.greet(nsp);
-    if (pulse === "hello" && this.serves("/")) void this.pulse("alive");
-  }
-
-  private greet(nsp: string): void {
-    if (this.serves(nsp)) this.channel.send(recordOf(nsp, this.channel.uid, { type: MessageType.HEARTBEAT }));
+    if (server === undefined || server === this.channel.uid) return;
+    if (pulse === "closed") this.remove(server);
+    else if (pulse || this.peers.has(server)) this.peers.set(server, Date.now());
+    if (pulse === "hello" && this.isServing()) void this.pulse("alive");
   }
 
   private remove(uid: string): void {

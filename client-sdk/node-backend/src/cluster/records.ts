@@ -1,12 +1,10 @@
-// The records that adapter servers exchange through the channel. Servers of earlier releases read `nsp`, `message`,
-// `saved` and `ended`, and ignore all other fields, so the format may only grow.
+// The records that adapter servers exchange through the channel. The log retains them across upgrades, so a recovery reads
+// the broadcasts and sessions that an earlier version has written.
 import { MessageType, type BroadcastFlags, type BroadcastOptions, type Room } from "socket.io-adapter";
 import { privateRoom } from "../rooms.js";
 
 /** Records are published to rooms that no socket can join. Otherwise a client of the channel's namespace would get them. */
 export const RECORDS_ROOM = privateRoom("adapter-records"), PULSES_ROOM = privateRoom("adapter-pulses");
-/** The `uid` of a sender that Socket.IO's cluster adapter does not count as a server. */
-export const EMITTER_UID = "emitter";
 
 export interface Packet { type: number; data: unknown[]; id?: number; nsp?: string }
 export interface Selector { rooms: Room[]; except: Room[]; flags?: BroadcastFlags | undefined }
@@ -14,7 +12,6 @@ export interface Broadcast { packet: Packet; opts: Selector; requestId?: string 
 
 /** The messages of Socket.IO's cluster adapter. */
 export type Message =
-  | { type: MessageType.INITIAL_HEARTBEAT | MessageType.HEARTBEAT | MessageType.ADAPTER_CLOSE; data?: undefined }
   | { type: MessageType.BROADCAST; data: Broadcast }
   | { type: MessageType.SOCKETS_JOIN | MessageType.SOCKETS_LEAVE; data: { opts: Selector; rooms: Room[] } }
   | { type: MessageType.DISCONNECT_SOCKETS; data: { opts: Selector; close: boolean } }
@@ -49,11 +46,11 @@ export interface SavedSession {
 export interface ChannelRecord {
   /** Empty if the record concerns no namespace. */
   nsp: string;
-  /** The sender. Emitters and earlier releases do not set it. */
+  /** The sender. Emitters do not set it. */
   server?: string;
   /** The number by which the sender recognises its record. */
   mark?: number;
-  message?: Message & { uid: string; nsp: string };
+  message?: Message;
   /** A broadcast to the sender's own clients, logged for their recovery. */
   local?: Broadcast;
   saved?: SavedSession;
@@ -72,10 +69,6 @@ export interface ChannelRecord {
 
 /** A record in the log, with its time and the rooms that it was published to. */
 export interface Entry { record: ChannelRecord; offset: string; at: number; rooms: string[] }
-
-export function recordOf(nsp: string, uid: string, message: Message): ChannelRecord {
-  return { nsp, message: { ...message, uid, nsp } };
-}
 
 /** The name of the application's event in a record. */
 export function eventName({ message, local }: ChannelRecord): string | undefined {

@@ -1,11 +1,10 @@
-import { report, RoomcastError } from "../errors.js";
+import { naming, report, RoomcastError } from "../errors.js";
 import type { Outcome } from "../lane.js";
 import type { Outbox } from "../outbox.js";
 import { within } from "../sending.js";
 import { Backlog, type BacklogOptions } from "./backlog.js";
-import { naming } from "./caller.js";
 import { toJob } from "./codec.js";
-import { EMITTER_UID, recordOf, type Message } from "./records.js";
+import type { Message } from "./records.js";
 
 const POLL_MS = 100;
 
@@ -26,7 +25,7 @@ export class Relay {
       if (outcome instanceof RoomcastError) report(this.options, naming(outcome, event?.name));
     };
     try {
-      this.outbox.push(toJob(this.channel, recordOf(nsp, EMITTER_UID, message()), done));
+      this.outbox.push(toJob(this.channel, { nsp, message: message() }, done));
     } catch (error) {
       done(new RoomcastError("invalid", `its arguments cannot be serialised: ${String(error)}`));
     }

@@ -5,7 +5,6 @@ import type { Peers } from "./peers.js";
 import { requestIn, type ChannelRecord, type Message } from "./records.js";
 
 export interface Request {
-  nsp: string;
   timeoutMs: number;
   /** Ends the request early if a peer is alive but has not responded this long after the request was logged. */
   patienceMs?: number;
@@ -45,7 +44,7 @@ export class Requests {
     const open: Open = { ...request, acks: new Map(), timer: setTimeout(() => { this.end(id); }, request.timeoutMs) };
     this.open.set(id, open);
     void this.channel.ready.then(() => {
-      open.missing = new Set(this.peers.of(request.nsp));
+      open.missing = new Set(this.peers.uids);
       if (!open.missing.size || this.channel.closed) this.end(id);
     });
     return id;
@@ -80,7 +79,7 @@ export class Requests {
   }
 
   private receive(record: ChannelRecord): void {
-    const { message, absent, server = message?.uid ?? "" } = record;
+    const { message, absent, server = "" } = record;
     if (server === this.channel.uid) {
       const open = this.open.get(requestIn(record) ?? "");
       if (open?.patienceMs) open.overdueAt = Date.now() + open.patienceMs;

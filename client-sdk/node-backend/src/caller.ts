@@ -1,11 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connectivityState, status, type CallOptions, type requestCallback, type ServiceError } from "@grpc/grpc-js";
-import { RoomcastError } from "../errors.js";
-import { reaches, sameLog } from "../follower.js";
-import { Nodes, warn, type Node, type NodesOptions } from "../nodes.js";
-import type { HistoryRequest } from "../protocol/roomcast/v1/HistoryRequest.js";
-import type { HistoryResponse__Output } from "../protocol/roomcast/v1/HistoryResponse.js";
-import { describeFailure, RETRY_PAUSE_MS, retryAfterOf, retryPause, type Rejection } from "../sending.js";
+import { RoomcastError } from "./errors.js";
+import { reaches, sameLog } from "./follower.js";
+import { MISMATCH } from "./mismatch.js";
+import { Nodes, warn, type Node, type NodesOptions } from "./nodes.js";
+import type { HistoryRequest } from "./protocol/roomcast/v1/HistoryRequest.js";
+import type { HistoryResponse__Output } from "./protocol/roomcast/v1/HistoryResponse.js";
+import { describeFailure, RETRY_PAUSE_MS, retryAfterOf, retryPause, type Rejection } from "./sending.js";
 
 export type Call<Response> = (node: Node, options: CallOptions, done: requestCallback<Response>) => void;
 
@@ -19,9 +20,12 @@ const TEMPORARY = new Set([
   status.UNAVAILABLE, status.RESOURCE_EXHAUSTED, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED, status.INTERNAL,
 ]);
 
+const CLOSED: Rejection = { code: "closed", message: "the server was closed before a node confirmed the operation" };
+
 /** Makes API calls, and moves to the next node if one fails. */
 export class Caller {
-  stopped = false;
+  /** Why every further call fails. */
+  stopped: Rejection | undefined;
   private readonly nodes: Nodes;
   private node: Node | undefined;
   private readonly retried = new Set<unknown>();
@@ -43,6 +47,12 @@ export class Caller {
         call(node, { deadline: Date.now() + ms }, (failure, value) => { resolve([failure, value]); });
       });
       this.retried.delete(call);
+      if (node.mismatch) {
+        warn(`roomcast: ${node.mismatch}`);
+        this.stop({ code: MISMATCH, message: node.mismatch });
+        if (error) break;
+      }
+      // The outcome of a call that an outdated node has applied must not look like a failure.
       if (!error) return { response: response as Response };
       const [code, reason] = ["roomcast-code", "roomcast-reason"].map((name) => error.metadata.get(name)[0]?.toString());
       const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
@@ -60,7 +70,7 @@ export class Caller {
       await this.wait(retryPause(RETRY_PAUSE_MS, retryAfterMs));
     }
     this.retried.delete(call);
-    return { rejection: { code: "closed", message: "the server was closed before a node confirmed the operation", isTemporary: false } };
+    return { rejection: { ...this.stopped ?? CLOSED, isTemporary: false } };
   }
 
   /** Sleeps in steps, so that a long pause does not delay a stop. */
@@ -73,6 +83,7 @@ export class Caller {
     const call: Call<HistoryResponse__Output> = ({ api, metadata }, options, done) => api.History(request, metadata, options, done);
     for (;;) {
       const { response, rejection } = await this.request(call);
+      if (this.stopped?.code === MISMATCH) return new RoomcastError(MISMATCH, this.stopped.message);
       if (response && (response.more || !sameLog(response.offset, fresh) || reaches(response.offset, fresh))) return response;
       if (rejection && !rejection.isTemporary) return new RoomcastError(rejection.code, rejection.message);
       if (response) this.disconnect();
@@ -88,13 +99,8 @@ export class Caller {
   }
 
   /** Makes all current and future calls fail. */
-  stop(): void {
-    this.stopped = true;
+  stop(reason = CLOSED): void {
+    this.stopped ??= reason;
     this.disconnect();
   }
-}
-
-/** Adds the name of the event that a failure concerns. */
-export function naming(error: RoomcastError, event: string | undefined): RoomcastError {
-  return new RoomcastError(error.code, error.message.replace(/^roomcast: /, ""), event, error.retryAfterMs);
 }
