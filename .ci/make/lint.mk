@@ -46,6 +46,7 @@ python-lint: $(VENV)/installed ## Check the Python package
 	$(VENV)/bin/ruff check --quiet $(PYTHON_SDK)
 	$(VENV)/bin/ruff format --quiet --diff $(PYTHON_SDK)
 	cd $(PYTHON_SDK) && $(MYPY_SDK)
+	cd $(PYTHON_SDK) && PYTHONPATH=src $(abspath $(VENV))/bin/lint-imports --no-cache --no-logo
 	$(MYPY_SDK) --strict --ignore-missing-imports $(EXAMPLE)
 
 deny: $(VENV)/ready ## Check the licences, sources and duplicate versions of dependencies (deny.toml)

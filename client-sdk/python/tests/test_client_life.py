@@ -8,14 +8,12 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-import jwt
 import pytest
 
 from cluster import DEADLINE_S, Cluster, running, until
 from listener import Listener
 from proxy import Proxy
 from roomcast import AsyncPublisher, Disconnected, FileStore, Gap, Handshake, PublishError
-from roomcast.client._user import User
 from test_backend import Application, serving
 
 
@@ -84,17 +82,6 @@ async def test_a_publish_is_not_retried_with_another_users_cookie(cluster: Clust
         with pytest.raises(PublishError, match=r"^unknown_outcome.*user_changed"):
             await client.publish("room", "n")
         await client.publish("room", "n")
-
-
-def test_a_node_without_identity_hashes_is_no_other_user() -> None:
-    user = User()
-    for number, is_current in enumerate([False, True, False]):
-        auth = {"token": jwt.encode({"sub": "ada", "n": number}, "k" * 32)}
-        session = {"reason": "expired"} | ({"identity_hash": "a"} if is_current else {})
-        user.begin_session(auth, session, {"at": 1} if is_current else {})
-        assert (user.number, user.has_identity) == (0, True)
-    user.begin_session({}, {"reason": "expired"}, {})
-    assert (user.number, user.has_identity) == (1, False)
 
 
 async def test_a_msgpack_node_is_reported(namespace: str, tmp_path: Path) -> None:

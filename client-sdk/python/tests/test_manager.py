@@ -19,6 +19,7 @@ from listener import Listener
 from manager_world import MODES, Options, World, emit, listen, received, send, serve
 from proxy import Proxy
 from roomcast import RoomcastError, Tls
+from roomcast._version import HEADER, NEEDED
 from roomcast.backend import event
 from roomcast.manager import AsyncRoomcastManager, RoomcastManager, _base, _chunks, _outbox
 from test_backend import Application, serving
@@ -132,7 +133,7 @@ async def test_overload_delays_a_retry_and_a_node_without_progress_is_left(world
         if len(publishes) > 1:
             return web.json_response({"offset": "e.2.0"})
         error = {"code": "overloaded", "message": "busy", "retry_after_ms": 300}
-        return web.json_response({"error": error}, status=503)
+        return web.json_response({"error": error}, status=503, headers={HEADER: NEEDED})
 
     async def follow(request: web.Request) -> web.StreamResponse:
         streams.append(request.query["after"])

@@ -22,6 +22,9 @@ from listener import Listener
 from proxy import Proxy
 from roomcast import ALL, AsyncPublisher, Published, Publisher, PublishError, RoomcastError, Tls
 from roomcast._proto import api_pb2 as api
+from roomcast._version import HEADER, NEEDED
+
+STATED = HEADER, NEEDED
 
 # Like a prefork server, it creates the publisher at import and uses it in threads of its workers.
 PREFORK = """
@@ -130,7 +133,8 @@ async def grpc_node(publish: Any) -> AsyncIterator[str]:
 
 
 async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
-    async def publish(*_: object) -> bytes:
+    async def publish(_: object, context: Any) -> bytes:
+        await context.send_initial_metadata([STATED])
         return api.PublishResponse(offset="e.1.0").SerializeToString()
 
     async with grpc_node(publish) as node:
@@ -142,7 +146,7 @@ async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
 async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeypatch: Any) -> None:
     async def reject(_: object, context: Any) -> None:
         await asyncio.sleep(0.02)
-        await context.abort(grpc.StatusCode.UNAVAILABLE, "busy", (("roomcast-code", "overloaded"),))
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "busy", (("roomcast-code", "overloaded"), STATED))
 
     async with grpc_node(reject) as node, AsyncPublisher(node, timeout=2) as publisher:
         ends_at = time.monotonic() + 2
@@ -159,7 +163,7 @@ async def test_a_retry_states_its_age_only_after_an_unknown_outcome(kind: Any) -
 
     async def reject(request: bytes, context: Any) -> None:
         ages.append(api.PublishRequest.FromString(request).age_ms)
-        await context.abort(grpc.StatusCode.UNAVAILABLE, "failed", (("roomcast-code", codes.pop()),))
+        await context.abort(grpc.StatusCode.UNAVAILABLE, "failed", (("roomcast-code", codes.pop()), STATED))
 
     async def publish(node: str) -> None:
         if kind is AsyncPublisher:

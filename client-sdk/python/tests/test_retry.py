@@ -14,6 +14,7 @@ from aiohttp import web
 from cluster import DEADLINE_S
 from roomcast import AsyncPublisher, Client, Publisher, PublishError, RoomcastError, _retry
 from roomcast._proto import backend_pb2 as protocol
+from roomcast._version import HEADER, NEEDED
 from roomcast.backend._operations import Operations
 from roomcast.backend._values import Failed
 from test_session import serving
@@ -46,7 +47,7 @@ async def test_a_publisher_waits_for_the_retry_time_within_its_timeout(pauses: l
     times = ["1000000", "6000000"]
 
     async def publish(_: bytes, context: Any) -> None:
-        metadata = ("roomcast-code", "overloaded"), ("grpc-retry-pushback-ms", times.pop(0))
+        metadata = ("roomcast-code", "overloaded"), ("grpc-retry-pushback-ms", times.pop(0)), (HEADER, NEEDED)
         await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "busy", metadata)
 
     methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
@@ -74,7 +75,7 @@ async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(
         return rejections.pop() if rejections else await server.handle_request(request)
 
     async def connect(sid: str, *_: object) -> None:
-        session = {"id": "id", "pid": "pid", "recovered": False, "reason": "new"}
+        session = {"id": "id", "pid": "pid", "recovered": False, "reason": "new", "version": NEEDED}
         await server.emit("roomcast:session", (session, {"resume": "e.7.0"}), to=sid)
 
     server.on("connect", connect)
@@ -99,7 +100,9 @@ async def test_a_failing_token_function_does_not_hide_an_unknown_outcome(
 ) -> None:
     first: Any = grpc.RpcError()
     first.trailing_metadata, first.details = lambda: [("roomcast-code", code)], lambda: "no leader"
-    channel = Mock(unary_unary=Mock(return_value=Mock(side_effect=first)))
+    first.initial_metadata = lambda: [(HEADER, NEEDED)]
+    method = Mock(side_effect=first, with_call=Mock(side_effect=first))
+    channel = Mock(unary_unary=Mock(return_value=method))
     monkeypatch.setattr("grpc.insecure_channel", lambda *_: channel)
     monkeypatch.setattr("grpc.aio.insecure_channel", lambda *_: channel)
     cause = OSError("no token")

@@ -11,6 +11,7 @@ from aiohttp import web
 
 from cluster import DEADLINE_S, until
 from roomcast import Client, Gap, RoomcastError
+from roomcast._version import NEEDED
 from roomcast.client._position import Position
 
 
@@ -28,15 +29,8 @@ async def serving(server: Any) -> AsyncIterator[str]:
         await runner.cleanup()
 
 
-@pytest.mark.parametrize("emits", [False, True])
-async def test_a_node_without_sessions_is_reported_with_the_required_version(emits: bool) -> None:
+async def test_a_silent_server_is_reported_with_the_required_version() -> None:
     server = socketio.AsyncServer(async_mode="aiohttp", always_connect=True)
-
-    async def connect(sid: str, *_: object) -> None:
-        if emits:
-            await server.emit("chat", "without metadata", to=sid)
-
-    server.on("connect", connect)
     async with serving(server) as url:
         # On a slow machine, a short timeout can end before the connect.
         for timeout in (0.5, 5, DEADLINE_S):
@@ -44,7 +38,7 @@ async def test_a_node_without_sessions_is_reported_with_the_required_version(emi
                 await Client(url, on_gap=print, timeout=timeout).__aenter__()
             if "no node has responded" not in raised.value.message:
                 break
-    assert "no roomcast:session; expected Roomcast 0.2.0 or later" in raised.value.message
+    assert "no roomcast:session; expected Roomcast 0.5 or later" in raised.value.message
 
 
 async def test_a_repeated_gap_keeps_the_starting_points_of_a_running_replay() -> None:
@@ -56,7 +50,7 @@ async def test_a_repeated_gap_keeps_the_starting_points_of_a_running_replay() ->
     async def connect(sid: str, *_: object) -> None:
         sockets.append(sid)
         meta: dict[str, object] = {"offset": None, "rooms": [], "origin": "server", "resume": "e.7.0"}
-        session = {"id": "id", "pid": "pid", "recovered": False, "reason": "limit"}
+        session = {"id": "id", "pid": "pid", "recovered": False, "reason": "limit", "version": NEEDED}
         await server.emit("roomcast:session", (session, meta), to=sid)
         if len(sockets) == 2:
             for number, room in (2, "a"), (3, "b"), (6, "b"):
@@ -97,7 +91,7 @@ async def test_a_client_resumes_after_a_move_and_reports_each_removal_once() -> 
             await close(sid)
             return
         session = {"id": "id", "pid": "pid", "recovered": "pid" in auth, "reason": None, "rooms": ["b", "c"]}
-        await server.emit("roomcast:session", (session, meta), to=sid)
+        await server.emit("roomcast:session", (session | {"version": NEEDED}, meta), to=sid)
 
     async def leave(sid: str, room: str) -> None:
         await server.emit("roomcast:left", (["a", "b", room], meta), to=sid)

@@ -8,9 +8,10 @@
 
 from ._grpc import Tls
 from ._results import Disconnected, Published, PublishError, RoomcastError
+from ._targets import ALL
 from .backend import Ack, Backend, Handshake, Refused, on
 from .client import Client, Event, FileStore, Gap, Store
-from .publisher import ALL, AsyncPublisher, Publisher
+from .publisher import AsyncPublisher, Publisher
 
 __all__ = [
     "ALL",

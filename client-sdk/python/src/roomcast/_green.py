@@ -89,8 +89,7 @@ class Pool:
             # A node rejects an oversized body without reading it.
             with contextlib.suppress(BrokenPipeError, ConnectionResetError):
                 opened.request("POST", "/v1/publish", body, headers)
-            with _http.response(opened) as response:
-                result = json.loads(response.read(_http.RESPONSE_BYTES_MAX))
+            result = _http.result(opened, self._endpoints, node)
             if opened.sock and self._is_owner():
                 self._idle.append((node, time.monotonic(), opened))
                 cleanup.pop_all()

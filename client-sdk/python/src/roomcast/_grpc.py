@@ -5,10 +5,11 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import grpc
 
-from . import _checks
+from . import _checks, _version
 
 ApiToken = str | Callable[[], str] | None
 
@@ -42,7 +43,7 @@ class Tls:
 
 
 class Endpoints:
-    """The API addresses of the nodes, and the credentials for them."""
+    """The API addresses of the nodes, the credentials for them, and the check of their version."""
 
     def __init__(self, nodes: str | Iterable[str], token: ApiToken, tls: Tls | None) -> None:
         self.nodes = _checks.names("nodes", nodes)
@@ -51,6 +52,7 @@ class Endpoints:
                 raise ValueError(f"a node is {node!r}; expected the HOST:PORT of its API port")
         self._token = token
         self.tls = tls
+        self.version = _version.VersionCheck()
         self._ca = None
         if tls and tls.ca_file is not None:
             self._ca = Path(tls.ca_file).read_bytes()
@@ -66,6 +68,16 @@ class Endpoints:
         if self.tls:
             return grpc.aio.secure_channel(node, grpc.ssl_channel_credentials(self._ca), _OPTIONS)
         return grpc.aio.insecure_channel(node, _OPTIONS)
+
+    def note_response(self, node: str, metadata: Any) -> None:
+        """Checks the version in the metadata of a call whose node has sent a message."""
+        self.version.note(node, dict(tuple(metadata or ())).get(_version.HEADER))
+
+    def note_failure(self, node: str, error: Any) -> None:
+        """Checks the version if a node has rejected a call. Other failures can be a proxy's."""
+        trailers = tuple(error.trailing_metadata() or ())
+        if "roomcast-code" in dict(trailers):
+            self.note_response(node, (*tuple(error.initial_metadata() or ()), *trailers))
 
     def metadata(self) -> tuple[tuple[str, str], ...]:
         """Reads the token at each call, so that it can be rotated."""

@@ -6,9 +6,10 @@ Unlike gRPC, that client survives a fork, and gevent and eventlet make it cooper
 import http.client
 import json
 import ssl
+from typing import Any
 from urllib.parse import urlsplit
 
-from . import _retry
+from . import _retry, _version
 from ._grpc import Endpoints, Tls
 from ._outage import Unreachable
 from ._results import RoomcastError
@@ -45,12 +46,36 @@ def headers(endpoints: Endpoints) -> dict[str, str]:
     return {"content-type": "application/json", **dict(endpoints.metadata())}
 
 
-def response(opened: http.client.HTTPConnection) -> http.client.HTTPResponse:
-    """Returns a response with the status 200, or raises."""
+def result(opened: http.client.HTTPConnection, endpoints: Endpoints, node: str) -> Any:
+    """Returns the JSON of a response with the status 200, or raises."""
+    with _successful(opened, endpoints, node) as received:
+        body = json.loads(received.read(RESPONSE_BYTES_MAX))
+    if isinstance(body, dict) and body.get("ok") is True:
+        endpoints.version.note(node, received.getheader(_version.HEADER))
+    return body
+
+
+def stream(opened: http.client.HTTPConnection, endpoints: Endpoints, node: str) -> http.client.HTTPResponse:
+    """Returns an open event stream, or raises."""
+    received = _successful(opened, endpoints, node)
+    if received.headers.get_content_type() == "text/event-stream":
+        endpoints.version.note(node, received.getheader(_version.HEADER))
+    if mismatch := endpoints.version.mismatch:
+        received.close()
+        raise mismatch
+    return received
+
+
+def _successful(
+    opened: http.client.HTTPConnection, endpoints: Endpoints, node: str
+) -> http.client.HTTPResponse:
     if (received := opened.getresponse()).status == http.HTTPStatus.OK:
         return received
     with received:
-        raise _rejection(received)
+        rejection = _rejection(received)
+    if not isinstance(rejection, NotFromNode):
+        endpoints.version.note(node, received.getheader(_version.HEADER))
+    raise rejection
 
 
 def failure(code: str, cause: Exception) -> RoomcastError:

@@ -2,14 +2,13 @@
 
 import asyncio
 import contextlib
-import enum
 import math
 import os
 import random
 import time
 import uuid
 from collections.abc import Iterable
-from typing import Any, Final, Generic, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 import grpc
 
@@ -17,6 +16,7 @@ from . import _checks, _green, _outage, _payload, _retry
 from ._grpc import MESSAGE_BYTES_MAX, ApiToken, Endpoints, Tls
 from ._proto import api_pb2 as api
 from ._results import Published, PublishError, RoomcastError
+from ._targets import Everyone, target
 
 _METHOD = "/roomcast.v1.Api/Publish"
 # The permanent failures that a proxy or another service reports, without `roomcast-code`.
@@ -31,19 +31,6 @@ _ATTEMPT_MIN_S = 0.25
 _Channel = TypeVar("_Channel")
 
 
-class _Target(enum.Enum):
-    ALL = enum.auto()
-
-
-ALL: Final = _Target.ALL
-"""Addresses the whole namespace. An empty list of rooms is an error, so it cannot do so by accident."""
-
-
-def _target(what: str, rooms: str | Iterable[str] | _Target, exclude: str | Iterable[str]) -> dict[str, Any]:
-    selection = {"all": True} if rooms is ALL else {"rooms": _checks.names(what, rooms)}
-    return {**selection, "except": _checks.names("exclude", exclude, may_be_empty=True)}
-
-
 class _Attempts:
     """The retry state of one publish."""
 
@@ -52,6 +39,7 @@ class _Attempts:
     ) -> None:
         self._request = request
         self._key = request.key
+        self._version = endpoints.version
         if request.ByteSize() > MESSAGE_BYTES_MAX:
             raise PublishError("too_large", f"the request exceeds {MESSAGE_BYTES_MAX} bytes", self._key)
         self._failures = _outage.Failures(len(endpoints.nodes), timeout)
@@ -63,6 +51,7 @@ class _Attempts:
         self._attempt_at = self._started_at
         self._uncertain_since: float | None = None
         try:
+            self._version.require()
             self._is_probe = self._breaker.admit()
         except RoomcastError as error:
             raise _retry.publish_error(error, self._key, may_be_applied=False) from None
@@ -95,6 +84,9 @@ class _Attempts:
         failures, now = self._failures, time.monotonic()
         failures.add(error)
         self.note_outcome(is_unknown=error.code in _retry.OUTCOME_UNKNOWN)
+        if mismatch := self._version.mismatch:
+            may_be_applied = self.may_be_applied or error.code == "internal"
+            raise _retry.publish_error(mismatch, self._key, may_be_applied=may_be_applied) from None
         if not _outage.is_sign(error):
             self._breaker.responded()
             self._is_probe = False
@@ -166,7 +158,7 @@ class _Base(Generic[_Channel]):
 
     def _attempts(
         self,
-        rooms: str | Iterable[str] | _Target,
+        rooms: str | Iterable[str] | Everyone,
         event: str,
         args: tuple[object, ...],
         exclude: str | Iterable[str],
@@ -174,7 +166,7 @@ class _Base(Generic[_Channel]):
     ) -> _Attempts:
         request = api.PublishRequest(
             namespace=self._namespace,
-            target=_target("rooms", rooms, exclude),
+            target=target("rooms", rooms, exclude),
             event=api.Event(name=event, **_payload.encode(args)),
             key=_checks.key(key) or uuid.uuid4().hex,
         )
@@ -185,10 +177,11 @@ class _Base(Generic[_Channel]):
         if self._node == failed:
             self._node = nodes[(nodes.index(failed) + 1) % len(nodes)]
 
-    def _call(self, channel: Any, attempts: _Attempts) -> Any:
+    def _call(self, channel: Any, attempts: _Attempts, *, blocks: bool) -> Any:
         metadata = self._endpoints.metadata()
         method = channel.unary_unary(_METHOD, response_deserializer=api.PublishResponse.FromString)
-        return method(attempts.begin().SerializeToString(), metadata=metadata, timeout=attempts.timeout())
+        start = method.with_call if blocks else method
+        return start(attempts.begin().SerializeToString(), metadata=metadata, timeout=attempts.timeout())
 
 
 class Publisher(_Base[grpc.Channel]):
@@ -199,7 +192,7 @@ class Publisher(_Base[grpc.Channel]):
 
     def publish(
         self,
-        rooms: str | Iterable[str] | _Target,
+        rooms: str | Iterable[str] | Everyone,
         event: str,
         *args: object,
         exclude: str | Iterable[str] = (),
@@ -236,8 +229,9 @@ class Publisher(_Base[grpc.Channel]):
     def __over_grpc(self, node: str, attempts: _Attempts) -> Published:
         channel = self._channels.get(node) or self._channels.setdefault(node, self._endpoints.channel(node))
         try:
-            response = self._call(channel, attempts)
+            response, call = self._call(channel, attempts, blocks=True)
         except grpc.RpcError as error:
+            self._endpoints.note_failure(node, error)
             failure = _from_grpc(error)
             # Some versions of gRPC never reconnect a blocking channel whose calls fail at once.
             if isinstance(failure, _outage.Unreachable) and self._channels.get(node) is channel:
@@ -247,6 +241,7 @@ class Publisher(_Base[grpc.Channel]):
             if self._channels.get(node) is channel:
                 raise
             raise _outage.Unreachable("unavailable", "another thread has closed the connection") from None
+        self._endpoints.note_response(node, call.initial_metadata())
         return attempts.succeeded(Published(response.offset, response.duplicate))
 
     def close(self) -> None:
@@ -268,7 +263,7 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
 
     async def publish(
         self,
-        rooms: str | Iterable[str] | _Target,
+        rooms: str | Iterable[str] | Everyone,
         event: str,
         *args: object,
         exclude: str | Iterable[str] = (),
@@ -280,9 +275,11 @@ class AsyncPublisher(_Base[grpc.aio.Channel]):
             node, channels = self._node, self._channels
             channel = channels.get(node) or channels.setdefault(node, self._endpoints.async_channel(node))
             try:
-                response = await self._call(channel, attempts)
+                response = await (call := self._call(channel, attempts, blocks=False))
+                self._endpoints.note_response(node, await call.initial_metadata())
                 return attempts.succeeded(Published(response.offset, response.duplicate))
             except grpc.RpcError as error:
+                self._endpoints.note_failure(node, error)
                 self._rotate(node)
                 await asyncio.sleep(attempts.delay_after(node, _from_grpc(error)))
             except Exception as error:

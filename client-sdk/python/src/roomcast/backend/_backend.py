@@ -4,12 +4,11 @@ import enum
 from collections.abc import Awaitable, Iterable
 from typing import Any
 
-from .. import _checks
+from .. import _checks, _targets
 from .._grpc import ApiToken, Endpoints, Tls
 from .._proto import adopt
 from .._proto import api_pb2 as api
 from .._proto import backend_pb2 as protocol
-from ..publisher import _Target, _target
 from ._link import Link
 from ._operations import Operations, detach
 from ._socket_ids import is_socket_id
@@ -92,7 +91,7 @@ class Backend:
         call: int,
         name: str,
         *args: object,
-        to: str | Iterable[str] | _Target | _Default = _Default.ABSENT,
+        to: str | Iterable[str] | _targets.Everyone | _Default = _Default.ABSENT,
         exclude: str | Iterable[str] = (),
         key: str | None = None,
     ) -> str:
@@ -107,7 +106,7 @@ class Backend:
             to = running.socket
         if not running and "*" in self.namespace:
             raise ValueError(f"an emit with the call 0 needs one namespace, not the pattern {self.namespace}")
-        target = _target("to", to, exclude)
+        target = _targets.target("to", to, exclude)
         emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=_checks.key(key))
         if running and not running.namespace:
             return await self.operate(call, emit=emit)
@@ -143,6 +142,8 @@ class Backend:
     ) -> None:
         """Serves until `stop` or a cancellation. Raises gRPC's error if the token or namespace is rejected.
 
+        Raises `RoomcastError` with the code `version_mismatch` if a node is too old.
+
         In each case, the started handlers first get `grace_period` seconds. A cancellation ends that wait.
         """
         if not (namespace := getattr(self, "namespace", None)):
@@ -154,7 +155,3 @@ class Backend:
     def stop(self, *_: object) -> None:
         """Makes `run` return after the started handlers. Signal handlers and other threads may call it."""
         self.__link.stop()
-
-    def _send(self, **message: Any) -> None:
-        if stream := self.__link.stream:
-            stream.send(protocol.FromBackend(**adopt(message)))

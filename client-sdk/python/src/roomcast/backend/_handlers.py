@@ -6,15 +6,13 @@ import json
 import logging
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from .. import _payload
 from .._callbacks import resolve
+from .._proto import api_pb2 as api
 from ._calls import Call
 from ._values import Ack, Failed, Refused, read_handshake
-
-if TYPE_CHECKING:
-    from ._backend import Backend
 
 ERROR_CHARACTERS_MAX = 1 << 16
 BLOCKING_WARNING_S = 1
@@ -39,8 +37,19 @@ def on(event: str) -> Callable[[_Method], _Method]:
     return mark
 
 
+class Application(Protocol):
+    """What a backend has besides its handlers of events."""
+
+    name: str
+    namespace: str
+
+    def admit(self, *args: Any) -> object: ...
+    def connected(self, call: int, socket: api.RemoteSocket) -> object: ...
+    def disconnected(self, socket: str) -> object: ...
+
+
 class Handlers:
-    def __init__(self, backend: "Backend") -> None:
+    def __init__(self, backend: Application) -> None:
         self._backend = backend
         marks = [
             (event, name)
@@ -86,7 +95,7 @@ class Handlers:
                 _logger.exception("%s: a handler failed", self._backend.name)
 
     def respond(self, call: Call, **outcome: object) -> None:
-        self._backend._send(**{"admission" if call.kind == "admit" else "done": {"call": call.id, **outcome}})
+        call.stream.send(**{"admission" if call.kind == "admit" else "done": {"call": call.id, **outcome}})
 
     def fail(self, call: Call, error: Refused) -> None:
         code, message = _error_text(error.code), _error_text(error)
@@ -155,7 +164,7 @@ class Handlers:
 
 
 def _reconnects(call: Call, error: Refused) -> bool:
-    return call.kind == "connected" and isinstance(error, Failed) and call.stream.level > 0
+    return call.kind == "connected" and isinstance(error, Failed)
 
 
 def _identity(result: object) -> object:

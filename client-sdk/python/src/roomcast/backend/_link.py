@@ -6,7 +6,6 @@ import itertools
 import logging
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 import grpc
 
@@ -14,12 +13,9 @@ from .. import _retry
 from .._grpc import Endpoints
 from .._proto import backend_pb2 as protocol
 from ._calls import Call, Calls
-from ._handlers import Handlers
+from ._handlers import Application, Handlers
 from ._stream import Stream
 from ._values import Failed
-
-if TYPE_CHECKING:
-    from ._backend import Backend
 
 REDIAL_PAUSE_S = 0.5
 # How long Goodbye waits for the results of operations, which a node may no longer send afterwards.
@@ -39,7 +35,7 @@ _logger = logging.getLogger("roomcast.backend")
 class Link:
     """The state of `Backend.run`."""
 
-    def __init__(self, backend: "Backend") -> None:
+    def __init__(self, backend: Application) -> None:
         self.stream: Stream | None = None
         self.calls = Calls(self._call_ended)
         self._backend = backend
@@ -59,7 +55,7 @@ class Link:
 
     @property
     def _is_serving(self) -> bool:
-        return self.stream is not None and self.stream.welcome is not None
+        return self.stream is not None and self.stream.is_welcomed
 
     def stop(self) -> None:
         self._stopping = True
@@ -88,9 +84,6 @@ class Link:
                 self._changed.set()
         if dialing.done() and not dialing.cancelled():
             dialing.result()
-
-    def send(self, operation: protocol.Operation) -> None:
-        self._backend._send(operation=operation)
 
     async def wait_for_stream(self) -> None:
         """Also returns if there will be no further stream."""
@@ -137,6 +130,8 @@ class Link:
             try:
                 await self._serve(endpoints, node)
             except grpc.aio.AioRpcError as error:
+                endpoints.note_failure(node, error)
+                endpoints.version.require()
                 if error.code() in _PERMANENT:
                     raise
                 if last_errors.get(node) != (details := error.details()):
@@ -151,7 +146,7 @@ class Link:
         stream = self.stream = Stream(self._last_call)
         leaving = asyncio.create_task(self._say_goodbye(stream))
         try:
-            backend._send(hello={"name": backend.name, "namespaces": [registration]})
+            stream.send(hello={"name": backend.name, "namespaces": [registration]})
             await stream.run(endpoints, node, self._receive)
         finally:
             leaving.cancel()
@@ -163,7 +158,7 @@ class Link:
         await self._until(lambda: self._stopping and self._is_serving and not self._waiting_operations)
         if stream.results:
             await asyncio.wait(stream.results.values(), timeout=RESULTS_WAIT_S)
-        self._backend._send(goodbye={})
+        stream.send(goodbye={})
 
     def _receive(self, stream: Stream, message: protocol.ToBackend) -> None:
         name, namespace = self._backend.name, self._backend.namespace
@@ -174,7 +169,7 @@ class Link:
             return
         call = Call(stream, message, namespace)
         # A node does not pass an unread Disconnected to another backend.
-        if self._stopping and stream.level and call.kind != "disconnected":
+        if self._stopping and call.kind != "disconnected":
             self._handlers.respond(call, unread={})
         # These two calls free a socket's state. They are bounded, because a full backend admits no client.
         elif self.calls.is_full and call.kind not in ("disconnected", "expired"):

@@ -86,7 +86,7 @@ class Operations:
         if not (stream := self._link.stream):
             raise Failed("unavailable", "the backend is not connected to a node")
         number = operation.number = self._last_number = self._last_number + 1
-        self._link.send(operation)
+        stream.send(operation=operation)
         stream.results[number] = asyncio.get_running_loop().create_future()
         acknowledgements_s = (operation.ask.timeout_ms + operation.tell.timeout_ms) / 1000
         try:

@@ -6,8 +6,10 @@ sees call IDs that continue after those of the previous stream.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable
+from typing import Any
 
 from .._grpc import MESSAGE_BYTES_MAX, Endpoints
+from .._proto import adopt
 from .._proto import backend_pb2 as protocol
 from ._values import Failed
 
@@ -16,7 +18,7 @@ class Stream:
     def __init__(self, last_call: int) -> None:
         self.last_call = last_call
         self.has_ended = False
-        self.welcome: protocol.Welcome | None = None
+        self.is_welcomed = False
         self.results: dict[int, asyncio.Future[protocol.Result]] = {}
         """The operations that wait for their results, by number."""
         self.sockets: dict[str, tuple[int, str]] = {}
@@ -24,13 +26,9 @@ class Stream:
         self._base = last_call
         self._outgoing = asyncio.Queue[protocol.FromBackend | None]()
 
-    @property
-    def level(self) -> int:
-        """Nodes of version 0.1.0 have level 0, and ignore `unread` and `reconnect`."""
-        return self.welcome.level if self.welcome else 0
-
-    def send(self, message: protocol.FromBackend) -> None:
-        """Drops a response to a call of an earlier stream."""
+    def send(self, **fields: Any) -> None:
+        """Sends a `FromBackend`. Drops a message about a call of an earlier stream."""
+        message = protocol.FromBackend(**adopt(fields))
         # The node would end the stream, and with it all other calls.
         if message.ByteSize() > MESSAGE_BYTES_MAX:
             raise Failed("too_large", f"the backend's message exceeds {MESSAGE_BYTES_MAX} bytes")
@@ -39,7 +37,8 @@ class Stream:
                 part.call -= self._base
             elif part.call:
                 return
-        self._outgoing.put_nowait(message)
+        if not self.has_ended:
+            self._outgoing.put_nowait(message)
 
     async def run(
         self, endpoints: Endpoints, node: str, receive: Callable[["Stream", protocol.ToBackend], None]
@@ -51,9 +50,12 @@ class Stream:
                 protocol.FromBackend.SerializeToString,
                 protocol.ToBackend.FromString,
             )
-            async for message in serve(self._messages(), metadata=endpoints.metadata()):
+            call = serve(self._messages(), metadata=endpoints.metadata())
+            async for message in call:
                 if message.HasField("welcome"):
-                    self.welcome = message.welcome
+                    endpoints.note_response(node, await call.initial_metadata())
+                    endpoints.version.require()
+                    self.is_welcomed = True
                     receive(self, message)
                 elif message.call:
                     message.call += self._base

@@ -17,7 +17,7 @@ class Event:
     stored: bool = True
     """False for an event that is in no history, such as a volatile one."""
     at: int | None = field(default=None, compare=False)
-    """The server's timestamp in Unix milliseconds, or None before server version 0.3.0. `==` ignores it."""
+    """The server's timestamp in Unix milliseconds. `==` ignores it."""
 
 
 @dataclass(frozen=True)

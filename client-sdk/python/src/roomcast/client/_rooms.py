@@ -21,7 +21,7 @@ from ._tokens import claim
 
 # The node's limit. Further rooms need a join.
 CONNECT_ROOMS_MAX = 1000
-# A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB.
+# A connect names no rooms if its `auth` would be larger. A node's handlers get at most 16 KiB of it.
 CONNECT_BYTES_MAX = 8 << 10
 # The shortest time between two renewals of a room's token.
 RENEWAL_INTERVAL_S = 1

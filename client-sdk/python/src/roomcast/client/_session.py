@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from .. import _retry
+from .. import _retry, _version
 from .._callbacks import resolve
 from .._results import Disconnected, RoomcastError
 from ._connection import Connection
@@ -142,7 +142,9 @@ class Session:
         try:
             async with asyncio.timeout(self._timeout):
                 await connection.accepted.wait()
-                problem = "the node has sent no roomcast:session; expected Roomcast 0.2.0 or later"
+                problem = (
+                    f"the server has sent no roomcast:session; expected Roomcast {_version.NEEDED} or later"
+                )
                 # The caller's deadline can end before this one.
                 self.last_failure = f"{url}: {problem}"
                 await self._has_session.wait()
@@ -213,15 +215,14 @@ class Session:
                 await _first(connection.flush(end_session=not self._keep), connection.ended.wait())
 
     def _receive(self, connection: Connection, data: list[Any], ack_id: int | None, size: int) -> None:
-        if not self._has_session.is_set() and not str(data[0]).startswith("roomcast:"):
-            # Version 0.1.0 sends no metadata. `_serve` reports the version.
-            return
+        if not self._has_session.is_set() and (problem := _mismatch(data)):
+            return connection.end(Disconnected(_version.MISMATCH, problem))
         # A durable subscriber's events end with an offset after the metadata.
         name, *args, meta = data[:-1] if isinstance(data[-1], str) else data
         # The API can publish any name. Only the node's own events have no offset.
         notice = name if meta.get("offset") is None else None
         if notice == "roomcast:session":
-            self.user.begin_session(self._auth, args[0], meta)
+            self.user.begin_session(args[0])
             self._begin_session(args[0], meta["resume"])
         elif notice == "roomcast:token_expiring":
             self._token_expiring.set()
@@ -260,11 +261,24 @@ class Session:
         if is_offset(offset := session.get("offset")):
             self._rooms.started_in(sorted(set(self._named).intersection(session["rooms"])), offset)
         if not self._inbox.received.resume:
-            # Version 0.3.0 stored no offset before the first event.
+            # A position that version 0.3.0 has stored has no offset before its first event.
             self._inbox.advance(replace(self._inbox.received, resume=start))
         self._first_offset = self._inbox.received.resume
         self.id, self._has_replaced_token = session["id"], False
         self._has_session.set()
+
+
+def _mismatch(first: list[Any]) -> str | None:
+    """Only the session states the version, because a publisher chooses the arguments of any other event."""
+    match first:
+        case ["roomcast:session", {"version": stated}, *_]:
+            pass
+        case ["roomcast:disconnect" | "roomcast:reconnect", *_]:
+            # A node can end a connection before its session.
+            return None
+        case _:
+            stated = None
+    return _version.describe_mismatch("the server", stated, "another Socket.IO server")
 
 
 async def _first(*jobs: Awaitable[object]) -> None:

@@ -73,7 +73,7 @@ class Socket:
         )
         if size > self._max_payload:
             raise RoomcastError(
-                "too_large", f"the event has {size} bytes; the node's max_payload is {self._max_payload}"
+                "too_large", f"the event has {size} bytes; the node's limit is {self._max_payload}"
             )
 
     def send(self, frames: Iterable[Frame]) -> None:

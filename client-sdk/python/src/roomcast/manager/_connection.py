@@ -9,6 +9,7 @@ import socket
 import time
 import weakref
 from dataclasses import dataclass
+from typing import Any
 
 from .. import _http, _outage, _retry
 from .._grpc import Endpoints
@@ -54,8 +55,16 @@ class Connection:
         self._delays = _retry.delays()
         _CONNECTIONS.add(self)
 
-    def request(self, path: str, body: object = None) -> http.client.HTTPResponse:
-        """Returns a response with the status 200, or raises."""
+    def post(self, path: str, body: object) -> Any:
+        """Returns the JSON of a successful response, or raises."""
+        return _http.result(self._send(path, body), self._channel.endpoints, self._nodes[0])
+
+    def follow(self, path: str) -> http.client.HTTPResponse:
+        """Returns an open event stream, or raises."""
+        return _http.stream(self._send(path, None), self._channel.endpoints, self._nodes[0])
+
+    def _send(self, path: str, body: object) -> http.client.HTTPConnection:
+        self._channel.endpoints.version.require()
         if time.monotonic() - self._used_at > _http.IDLE_MAX_S:
             self.close()
         self._used_at = time.monotonic()
@@ -69,7 +78,7 @@ class Connection:
             self._http.request("POST", path, json.dumps(body).encode(), headers)
         # After `Connection: close`, only the response would know the socket.
         self._socket = self._http.sock
-        return _http.response(self._http)
+        return self._http
 
     def succeeded(self) -> None:
         if self._failures:
@@ -78,8 +87,8 @@ class Connection:
 
     def failed(self, cause: Exception) -> RoomcastError:
         """Logs a failure, and selects the next node. The next request opens a new connection."""
-        cause = _http.failure("unavailable", cause)
-        error = _retry.from_node(self._nodes[0], cause)
+        cause, mismatch = _http.failure("unavailable", cause), self._channel.endpoints.version.mismatch
+        error = mismatch or _retry.from_node(self._nodes[0], cause)
         self.close()
         self._nodes.append(self._nodes.pop(0))
         now, level = time.monotonic(), logging.DEBUG
@@ -90,11 +99,12 @@ class Connection:
         failures.add(cause)
         # One node's rejection is not final, because the nodes reload a token file at different times.
         is_rejected = error.code not in _retry.TEMPORARY and failures.has_tried_all
-        self.is_down = is_rejected or now >= failures.deadline
+        self.is_down = is_rejected or mismatch is not None or now >= failures.deadline
         self.stall = error if self.is_down or failures.is_hopeless else None
         if self.stall and now >= self._next_error_at:
             self._next_error_at, level = now + ERROR_LOG_INTERVAL_S, logging.ERROR
-        if not self.stopped:
+        # The check of the version has logged its own error.
+        if not self.stopped and not mismatch:
             text = "roomcast: %s %s failed and is retried: %s"
             self._logger.log(level, text, self._purpose, self._channel.namespace, error)
         return error

@@ -66,7 +66,7 @@ class Follower:
         while not self._connection.stopped:
             query = {"namespace": self._namespace, "all": "true", "after": self._offset, "lifecycle": "false"}
             try:
-                with self._connection.request(f"/v1/follow?{urlencode(query)}") as response:
+                with self._connection.follow(f"/v1/follow?{urlencode(query)}") as response:
                     yield from self._read(response, assembler, crashes)
             except MessagesLost:
                 raise

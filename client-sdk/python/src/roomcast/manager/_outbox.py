@@ -3,7 +3,6 @@
 An emit returns before its message is stored only while the other servers would notice a crash (`_crashes`).
 """
 
-import json
 import logging
 import os
 import secrets
@@ -14,8 +13,8 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import NamedTuple
 
-from .._http import RESPONSE_BYTES_MAX
 from .._results import RoomcastError
+from .._version import MISMATCH
 from . import _crashes
 from ._chunks import DROPPED, PING, Chunk
 from ._connection import Channel, Connection
@@ -192,8 +191,7 @@ class Outbox:
         while (chunk := self._in_flight or self._next_chunk()) and not self._connection.stopped:
             self._in_flight = chunk
             try:
-                with self._connection.request("/v1/publish", chunk.to_publish(self._namespace)) as response:
-                    offset = json.loads(response.read(RESPONSE_BYTES_MAX))["offset"]
+                offset = self._connection.post("/v1/publish", chunk.to_publish(self._namespace))["offset"]
             except Exception as cause:  # noqa: BLE001 - the token function can raise anything
                 if getattr(cause, "code", None) == "too_large" and len(chunk.data) > CHUNK_BYTES_MIN:
                     self._connection.close()
@@ -256,6 +254,8 @@ class Outbox:
 
 
 def _still_queued(error: RoomcastError) -> RoomcastError:
+    if error.code == MISMATCH:
+        return RoomcastError(error.code, error.message)
     text = f"{error.message} (the messages stay queued and are retried)"
     return RoomcastError(error.code, text, reason=error.reason)
 
