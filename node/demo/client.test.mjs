@@ -148,7 +148,7 @@ test("@roomcast/client gets the size limit, resumes its session, and gets a reje
   };
   client.connect();
   await handshake(0);
-  wires[0].say('40{"sid":"s","pid":"p"}', '42["roomcast:session",{"id":"s","pid":"p"},{"at":1,"resume":"z.1.0","rooms":[]}]');
+  wires[0].say('40{"sid":"s","pid":"p"}', '42["roomcast:session",{"id":"s","pid":"p","version":"0.5"},{"at":1,"resume":"z.1.0","rooms":[]}]');
   await assert.rejects(client.publish("lobby", "chat", "x".repeat(200)), { code: "too_large" });
   wires[0].close();
   await handshake(1);

@@ -4,6 +4,7 @@ import { request } from "./request.js";
 import { backoff, CLOSED, ignore, Scope } from "./scope.js";
 import { fetchToken, haveSameClaims, retryStale, type Token, tryToken } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
+import { describeMismatch } from "./version.js";
 import { deletedIds, type Entry, type Session, snapshot, toEvent } from "./wire.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
@@ -13,7 +14,7 @@ const SILENCE_MS = 10_000;
 const ATTEMPTS_REPORTED = 3;
 /** The node's limit. Further rooms need a `join`. */
 const CONNECT_ROOMS_MAX = 1000;
-/** A connect names no rooms if its `auth` would be larger. Earlier nodes retain only 16 KiB. */
+/** A connect names no rooms if its `auth` would be larger. Above 16 KiB, a node drops `auth` before its handlers read it. */
 const CONNECT_BYTES_MAX = 8192;
 
 export const IDLE: ConnectionState = { status: "idle" };
@@ -230,8 +231,6 @@ export class Connection {
         // never with the one that has failed last. Long-polling tries to upgrade.
         if (error.code === "unavailable") this.#prefersPolling = this.link ? link.isPolling : !link.isPolling;
         this.link = undefined;
-        // Before version 0.4, a recovered session would replay the unreadable packet forever.
-        if (error.message === "parse error" && this.session) this.session.pid = null;
         // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
         if (error.message === SILENT) this.#silenceMs *= 2;
         if (hasCode(error, "unavailable", "token_expired") && error !== RECHECK) this.#showOffline(error);
@@ -284,8 +283,11 @@ export class Connection {
 
   #receive(link: Link, entry: Entry): void {
     const { event, args, rooms, origin, at } = entry;
-    if (!at || (!this.link && event !== "roomcast:session")) {
-      return link.scope.end(new RoomcastError("unavailable", "the server must run Roomcast 0.3 or later"));
+    if (!this.link) {
+      // Only the session states the version, because a publisher chooses the arguments of any other event.
+      const mismatch = describeMismatch(this.#address, event === "roomcast:session" ? (args[0] as Session).version : null);
+      // A node can end a link before its session.
+      if (mismatch) return link.scope.end(/^roomcast:.*connect$/.test(event) ? new RoomcastError("unavailable", event) : new RoomcastError("version_mismatch", mismatch));
     }
     this.log?.(`received ${JSON.stringify(event)} at ${entry.offset} for [${rooms.join()}]`);
     this.#offset = entry.resume ?? entry.offset;

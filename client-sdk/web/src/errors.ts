@@ -27,6 +27,7 @@ export type ErrorCode =
   | "unknown_event"
   | "unknown_outcome"
   | "user_changed"
+  | "version_mismatch"
   | (string & {});
 
 export class RoomcastError extends Error {

@@ -30,7 +30,7 @@ export function openPositions({ url, options, token, report }: Connection, name:
     }
   };
 
-  // Version 0.3 stored one position for the whole list.
+  // A browser can still hold one position for the whole list, as version 0.3 has stored it. Each room continues from there.
   let shared: string | null | undefined;
   if (rooms.length > 1) use((storage) => {
     if (!(shared = storage.getItem(keyOf(rooms)))) return;

@@ -8,7 +8,7 @@ import type { Member, PresenceState, Store, User } from "./types.js";
 
 export const EMPTY_PRESENCE: PresenceState<never, never> = { members: [], users: [], ready: false };
 
-/** `status_at` is the server's time of the status. A server before version 0.4 sends none. */
+/** `status_at` is the server's time of the status, if the member has one. */
 type WireMember = Member & { status_at?: number };
 
 /** A page of members, or a diff. */

@@ -1,5 +1,5 @@
 import type { Connection } from "./connection.js";
-import { hasCode, type RoomcastError } from "./errors.js";
+import type { RoomcastError } from "./errors.js";
 import { request } from "./request.js";
 import { Scope } from "./scope.js";
 import { snapshot } from "./wire.js";
@@ -26,8 +26,6 @@ export function statusSetter(connection: Connection): (status: unknown) => void 
     } catch (error) {
       if (scope.reason) return;
       scope.end();
-      // A server before version 0.4 rejects the age.
-      if (isRepeated && hasCode(error, "invalid")) return void set(status);
       // The session may be new, and lack the previous status.
       if (status !== accepted && accepted !== null) void set(accepted, true);
       connection.report(error as RoomcastError);

@@ -29,6 +29,7 @@ export interface Session {
   recovered: boolean;
   reason?: string;
   identity_hash?: string;
+  version?: string;
   rooms?: string[];
   /** The replay has the events of these rooms, and then the notice of the removal. */
   removed?: string[];

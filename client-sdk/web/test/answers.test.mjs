@@ -147,7 +147,7 @@ concurrently("an answer", () => {
     const lagging = async (url, init) => {
       if (init.body) return fetch(url, init);
       if (!pages.has(url)) pages.set(url, await (await fetch(url, init)).text());
-      return new Response(pages.get(url));
+      return new Response(pages.get(url), { headers: { "roomcast-version": "0.5" } });
     };
     const resumed = await new Answers(connect({ fetch: lagging }), { onError() {} }).resume(unique("chat"), ANSWER);
     assert.match((await readAll(resumed ?? []))[0]?.errorText ?? "no answer", /^answer_unavailable: /);

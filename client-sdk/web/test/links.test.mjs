@@ -22,16 +22,15 @@ concurrently("a link", () => {
     assert.deepEqual([reasons[0], ada.client.state.get().id], ["the server does not respond", id]);
   });
 
-  // Version 0.1.0 sends no metadata, so an event's last object comes from its publisher.
-  for (const [what, packet] of [["nothing", "6"], ["another event", '42["n",{"id":"false"},{"at":1}]']]) {
+  for (const [what, packet] of [["nothing", "6"], ["its goodbye", '42["roomcast:reconnect",{},{"at":1}]']]) {
     it(`is replaced if the node sends ${what} instead of the session`, async (t) => {
       let sessions = 0;
-      class OldNode extends NodeWebSocket {
+      class Filtered extends NodeWebSocket {
         onData(data) {
           super.onData(data.includes("roomcast:session") && !sessions++ ? packet : data);
         }
       }
-      await (await user(t, { socket: { transports: [OldNode] } })).connect();
+      await (await user(t, { socket: { transports: [Filtered] } })).connect();
       assert.equal(sessions, 2);
     });
   }
@@ -43,14 +42,15 @@ concurrently("a link", () => {
     assert.deepEqual([signals.map(({ aborted }) => aborted), codesOf(ada)], [[true, false], ["callback_failed"]]);
   });
 
-  for (const [count, connections] of [[98, 1], [4096, 1], [200_000, 2]]) {
+  // The node replaces an event with a gap after it has broken two connections.
+  for (const [count, connections, first] of [[98, 1, 0], [4096, 1, 0], [200_000, 3, "gap"]]) {
     it(`passes an event with ${count} arguments`, async (t) => {
       const [ada, room] = [await user(t), unique()];
       const { log } = await follow(ada.client, room);
       await cluster.publish(room, "n", 0, { args: Array(count).fill(0) });
       await fill(room, [1]);
       await until(() => log.length === 2 || ada.wire.connections > connections);
-      assert.deepEqual([log.length, log[1], ada.wire.connections], [2, 1, connections]);
+      assert.deepEqual([log, ada.wire.connections], [[first, 1], connections]);
     });
   }
 

@@ -99,7 +99,8 @@ concurrently("a deletion", () => {
 
 concurrently("an event on behalf of a user", () => {
   it("fails alone if a node rejects the whole batch", async () => {
-    const rejection = () => Response.json({ ok: false, error: { code: "invalid", message: "unknown field `sender`" } }, { status: 400 });
+    const headers = { "roomcast-version": "0.5" };
+    const rejection = () => Response.json({ ok: false, error: { code: "invalid", message: "unknown field `sender`" } }, { status: 400, headers });
     const rejecting = async (url, init) => (init.body.includes('"sender"') ? rejection() : fetch(url, init));
     const [room, other] = [unique(), new ServerClient({ url, token: cluster.apiToken, fetch: rejecting })];
     const results = await Promise.allSettled([{}, { sender: { identity: "ada" } }, {}].map((options, value) => other.publish(room, "n", value, options)));

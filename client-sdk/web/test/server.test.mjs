@@ -161,9 +161,10 @@ concurrently("a server client", () => {
   });
 
   it("keeps a rejection certain if the last retry starts just before the timeout", async () => {
+    const headers = { "roomcast-version": "0.5" };
     const rejecting = (_url, { signal }) => new Promise((resolve, reject) => {
       signal.addEventListener("abort", () => reject(signal.reason));
-      setTimeout(() => resolve(Response.json({ ok: false, error: { code: "overloaded", message: "busy" } }, { status: 503 })), 60);
+      setTimeout(() => resolve(Response.json({ ok: false, error: { code: "overloaded", message: "busy" } }, { status: 503, headers })), 60);
     });
     // The first retry follows at once, because there is a second address.
     const server = open({ url: ["http://127.0.0.1:1", "http://127.0.0.1:2"], fetch: rejecting, timeout: 100 });

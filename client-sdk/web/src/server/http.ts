@@ -3,6 +3,7 @@
 import { checkCount, RoomcastError } from "../errors.js";
 import { TIMEOUT_MS } from "../request.js";
 import { backoff } from "../scope.js";
+import { describeMismatch } from "../version.js";
 import { type Failure as FailedReply, isTemporary, isUncertain, type WireError } from "../wire.js";
 import { Outage } from "./outage.js";
 import type { ServerOptions } from "./types.js";
@@ -25,10 +26,9 @@ export class Failure extends Error {
     return isUncertain(this.wire);
   }
 
-  /** A full namespace and an unfinished upgrade reject a retry too, at any node. Only the message identifies the upgrade. */
+  /** A full namespace rejects a retry too, at any node. */
   get isTemporary(): boolean {
-    const isLasting = this.wire.reason === "memory_full" || this.message.includes("needs feature level");
-    return this.isUncertain || (isTemporary(this.wire) && !isLasting);
+    return this.isUncertain || (isTemporary(this.wire) && this.wire.reason !== "memory_full");
   }
 
   /** `mayBeApplied` says whether any attempt of a write was uncertain. */
@@ -37,6 +37,9 @@ export class Failure extends Error {
     return mayBeApplied ? new RoomcastError("unknown_outcome", `the request may have been applied: ${this.message}`, error) : error;
   }
 }
+
+/** A failure that a node has reported, and not a proxy. */
+class Rejection extends Failure {}
 
 export type Query = Record<string, string | number | boolean | readonly string[] | undefined>;
 
@@ -78,6 +81,8 @@ export class Http {
   readonly #fetch: ServerOptions["fetch"];
   /** Counts the changes of node. Workers allow no random numbers before the first request. */
   #turn?: number;
+  /** Set after a node has turned out to be too old. Nothing is sent after that. */
+  #mismatch?: Failure;
 
   constructor({ url, token, timeout = TIMEOUT_MS, fetch }: ServerOptions) {
     checkCount("timeout", timeout, 1);
@@ -104,19 +109,35 @@ export class Http {
 
   /** Makes one attempt, and passes a successful response to `read`. It throws a `Failure`. */
   async attempt<Value>({ route, query, body }: Request, signal: AbortSignal, read: (response: Response, url: string) => Promise<Value>): Promise<Value> {
+    if (this.#mismatch) throw this.#mismatch;
     const turn = (this.#turn ??= Math.floor(Math.random() * this.#urls.length));
     const url = this.#urls[turn % this.#urls.length] as string;
     // Some frameworks cache the responses of `fetch`.
     const init = { method: body ? "POST" : "GET", headers: this.#headers, body, signal, redirect: "manual", cache: "no-store" } as const;
+    let response: Response | undefined;
     try {
-      const response = await (this.#fetch ?? fetch)(`${url}/v1/${route}${toSearch(query)}`, init);
+      response = await (this.#fetch ?? fetch)(`${url}/v1/${route}${toSearch(query)}`, init);
       if (!response.ok) await readJson(response, url);
-      return await read(response, url);
+      const value = await read(response, url);
+      const mismatch = this.#checkVersion(response, url);
+      if (mismatch && !body) throw mismatch;
+      // The node has applied the write, so it must not look like a failure.
+      if (mismatch) console.error(mismatch.toError());
+      return value;
     } catch (cause) {
       const failure = cause instanceof Failure ? cause : toFailure(cause, url);
+      const mismatch = response && failure instanceof Rejection && this.#checkVersion(response, url);
+      if (mismatch && !failure.isUncertain && failure.wire.code !== "internal") throw mismatch;
       if (failure.isTemporary) this.leave(turn);
       throw failure;
     }
+  }
+
+  /** Takes a response that certainly comes from a node. Returns the failure if that node is too old. */
+  #checkVersion({ headers }: Response, url: string): Failure | undefined {
+    const problem = describeMismatch(url, headers.get("roomcast-version"));
+    const message = `${problem} Then restart this process. A proxy must pass the response header roomcast-version on.`;
+    return problem ? (this.#mismatch ??= new Failure({ code: "version_mismatch", message })) : undefined;
   }
 
   /** Makes one attempt at a route that responds with JSON. */
@@ -174,7 +195,7 @@ export async function readJson<Reply>(response: Response, url: string): Promise<
     // The status decides.
   }
   if (response.ok && body?.ok) return body as Reply;
-  if (body?.ok === false && body.error?.code) throw new Failure(body.error);
+  if (body?.ok === false && body.error?.code) throw new Rejection(body.error);
   if ([413, 414, 431].includes(status)) throw new Failure({ code: "too_large", message: `the request or its list of rooms is too large for ${url}` });
   const code = status >= 500 || status === 408 ? "unknown_outcome" : status === 429 ? "overloaded" : "invalid";
   throw new Failure({ code, message: `${url} has responded with HTTP ${status}, but not as Roomcast's API does; expected: the API port of a node` });
