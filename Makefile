@@ -102,12 +102,12 @@ help:
 run: quick $(OFFICIAL) ## Start three nodes, a load balancer and the demo page on PORT=3000; MODE=production adds tokens
 	@echo "The address of the demo page follows; open it in two windows. Ctrl-C stops everything; data stays in roomcast-data."
 	@exec $(QUICK_BIN) dev --port $(PORT) --mode $(MODE) --data-dir roomcast-data/$(DATA_$(MODE)) \
-		$(if $(OFFICIAL),--page-dir $(DEMO) --client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
+		$(if $(OFFICIAL),--client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
 example: quick $(OFFICIAL) $(VENV)/example ## Start the same cluster with a chat backend in Python (node/examples/python/chat.py)
 	@echo "Open http://127.0.0.1:$(PORT)/?namespace=/chat in two windows; @name sends to one person. Ctrl-C stops everything."
 	@exec $(EXAMPLE)/run $(VENV)/bin/python $(PORT) \
-		$(QUICK_BIN) dev --port $(PORT) --page-dir $(DEMO)
+		$(QUICK_BIN) dev --port $(PORT) $(if $(OFFICIAL),--client-bundle-dir $(DEMO)/node_modules/socket.io-client/dist)
 
 # Uses the same features as the tests, so that Cargo compiles the node only once.
 build: ## Build the binary and the load test

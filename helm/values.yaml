@@ -162,8 +162,6 @@ settings: {}
 configCheck:
   # What a Job validates before each install, upgrade and rollback.
   # auto: the configuration, as far as its Secrets and files are available at that time.
-  # It checks only the policy if the image's tag is before 0.3.0. A digest, or a tag that is not a
-  # version, counts as such while `settings` is empty.
   # full: everything; all Secrets, ConfigMaps and volumes must already exist.
   # policy: only the policy file. none: nothing.
   scope: auto

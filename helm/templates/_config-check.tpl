@@ -160,13 +160,6 @@ annotations, so that the Job needs no other object.
   {{- end -}}
   {{- if not $isMounted }}{{ $reason = printf "%s may not be available before the pods start" $path }}{{ end -}}
 {{- end -}}
-{{- $tag := default $root.Chart.AppVersion $values.image.tag -}}
-{{- if regexMatch "^v?0\\.[12]([^0-9]|$)" $tag -}}
-  {{- $reason = "images before version 0.3.0 lack `roomcast config check`" -}}
-{{- else if and (or $values.image.digest (not (regexMatch "^v?[0-9]+\\.[0-9]+" $tag))) (not (or $values.settings $values.gateway.settings)) -}}
-  {{- /* Values without `settings` may come from an older chart, and pin its image. */ -}}
-  {{- $reason = "the image's version is unknown, so it may lack `roomcast config check`" -}}
-{{- end -}}
 {{- $reason -}}
 {{- end -}}
 

@@ -21,8 +21,7 @@ spec:
   containers:
     - name: check
       {{- include "roomcast.hookContainer" . | nindent 6 }}
-      # Pod 0 always stays, so this command only reads the StatefulSet.
-      command: [roomcast, pre-stop, --delay, 0s, --leave-if-scaled-down]
+      command: [roomcast, pre-stop, --delay, 0s, --read-statefulset]
       env:
         - name: POD_NAME
           value: {{ $name }}-0

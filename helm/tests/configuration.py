@@ -47,9 +47,7 @@ SCOPES = [
     ("extraObjects: [{kind: Secret, metadata: {name: cluster-secret}}]", "config"),
     ("clients: {policy: '', policyConfigMap: later}", "config"),
     ("{initContainers: [{name: wait}], extraVolumes: [{name: x, emptyDir: {}}]}", "config"),
-    ("image: {tag: 0.2.0}", "policy"),
-    ("image: {tag: stable}", "policy"),
-    ("{image: {tag: stable}, settings: {keys_max: 5}}", "config"),
+    ("image: {tag: stable}", "config"),
     ("extraArgs: [--jwt-key-file, /vault/key]", "policy"),
     ("extraEnv: [{name: ROOMCAST_CONFIG, value: /made/by/init}]", "policy"),
     ("extraEnvFrom: [{secretRef: {name: later}}]", "policy"),
@@ -63,7 +61,7 @@ BROKEN = [
     ("{clients: {policyConfigMap: p}, "
      "extraObjects: [{kind: ConfigMap, metadata: {name: p}, data: {policy.toml: invalid}}]}"),
     "settings: {retention_by_room: {inbox: 7d}}",
-    "gateway: {settings: {parser: morse}}",
+    "gateway: {settings: {cookie: 'a b'}}",
 ]
 
 

@@ -16,7 +16,7 @@ from objects import Doc
 CHART = Path(__file__).resolve().parent.parent
 
 # Every type allows null and "", which remove a setting. YAML reads a bare `off` as false. The patterns
-# only tell the types apart; `roomcast config check` validates units and ranges.
+# only tell the types apart; `roomcast config check` validates the units and ranges of texts.
 TYPES: Doc = {
     "text": {"type": ["string", "null"]},
     "path": {"type": ["string", "null"], "pattern": "^(/.*)?$"},
@@ -30,8 +30,8 @@ TYPES: Doc = {
             "propertyNames": {"pattern": "^[^,]+$"},
             "additionalProperties": {"type": ["string", "null"], "pattern": "^[^,]*$"}},
 }
-PLACEHOLDERS = {"N": "integer", "LEVEL": "integer", "BYTES": "bytes", "TIME": "time", "FILE": "path",
-                "DIR": "path", "on|off": "switch", "ORIGIN,…": "list|off"}
+PLACEHOLDERS = {"N": "integer", "BYTES": "bytes", "TIME": "time", "FILE": "path", "DIR": "path",
+                "on|off": "switch", "ORIGIN,…": "list|off"}
 
 
 def schema_of(placeholder: str) -> Doc:
@@ -48,15 +48,19 @@ def schema_of(placeholder: str) -> Doc:
 
 def generated(binary: str) -> dict[Path, str]:
     """The expected contents of the generated files."""
-    properties, replicated, heading = {}, [], ""
+    properties: Doc = {}
+    replicated, heading, key = [], "", ""
     for line in help_of(binary, "serve").splitlines():
         heading = line if line[:1].isalpha() else heading
         row = re.match(r" {6}--([a-z0-9-]+)[ \[=]+<([^>]+)>", line)
         if row and row[1] != "config":
             key = row[1].replace("-", "_")
-            properties[key] = schema_of("TIME|off" if key == "retention_grace" else row[2])
+            properties[key] = schema_of(row[2])
             if heading.startswith("Cluster"):
                 replicated.append(f"- {key}\n")
+        if bounds := re.search(r"\[range: (\d+) to (\d+)\]", line):
+            # Beside `$ref`, draft 7 ignores other keywords.
+            properties[key] = {"allOf": [properties[key]], "minimum": int(bounds[1]), "maximum": int(bounds[2])}
     if not replicated:
         raise ValueError("`serve --help` lists no cluster settings")
     schema = json.loads((CHART / "values.schema.json").read_text())

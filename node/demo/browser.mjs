@@ -60,7 +60,7 @@ export async function startCluster(bin, { own = false, production = false } = {}
     const directory = mkdtempSync(join(tmpdir(), "roomcast-page-"));
     const port = PORTS_FROM + Math.floor(Math.random() * PORTS_SPAN);
     const flags = ["dev", "--port", port, "--data-dir", directory].map(String);
-    if (!own) flags.push("--page-dir", ".");
+    if (!own) flags.push("--client-bundle-dir", "node_modules/socket.io-client/dist");
     if (production) flags.push("--mode", "production");
     const log = openSync(join(directory, "dev.log"), "w");
     const child = spawn(bin, flags, { stdio: ["ignore", log, log] });

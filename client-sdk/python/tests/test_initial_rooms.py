@@ -75,13 +75,11 @@ async def test_a_new_room_follows_the_replay_of_a_stored_one(
 
 
 async def test_rooms_that_do_not_fit_the_connect_are_joined(namespace: str, tmp_path: Path) -> None:
-    with running(tmp_path, 1, "--max-payload=2KiB") as node:
+    with running(tmp_path, 1) as node:
         await node.ready()
-        # Only the node rejects the smaller connect.
-        for count, connections in (12, 2), (42, 1):
-            rooms = {f"room{number:0200}" for number in range(count)}
-            async with (
-                Proxy(node.ports) as proxy,
-                Listener(node, namespace, urls=proxy.url, rooms=rooms) as client,
-            ):
-                assert (client.rooms, proxy.connections) == (frozenset(rooms), connections)
+        rooms = {f"room{number:0200}" for number in range(42)}
+        async with (
+            Proxy(node.ports) as proxy,
+            Listener(node, namespace, urls=proxy.url, rooms=rooms) as client,
+        ):
+            assert (client.rooms, proxy.connections) == (frozenset(rooms), 1)

@@ -4,7 +4,7 @@ import { it } from "node:test";
 import "@roomcast/client/dist/roomcast.min.js";
 import { becomes, codesOf, concurrently, follow, NO_RECOVERY, range, record, startFixture, unique, watch } from "./fixture.mjs";
 
-const { cluster, user, fill, hasMembers } = await startFixture({ flags: ["--max-payload", "4KiB"] });
+const { cluster, user, fill, hasMembers } = await startFixture({ flags: ["--event-bytes-max", "1KiB"] });
 
 concurrently("a connect", () => {
   it("replaces the joins of all subscriptions, also after a lost session", async (t) => {
@@ -55,10 +55,10 @@ concurrently("a connect", () => {
     await hasMembers(room, 0);
   });
 
-  it("names no rooms if they exceed max_payload", async (t) => {
+  it("names no rooms if they exceed the largest message", async (t) => {
     const ada = await user(t);
-    await follow(ada.client, range(0, 25).map(() => unique().padEnd(200, "x")));
-    assert.deepEqual([ada.sent("join").length, ada.wire.connections], [25, 1]);
+    await follow(ada.client, range(0, 270).map(() => unique().padEnd(250, "x")));
+    assert.deepEqual([ada.sent("join").length, ada.wire.connections], [270, 1]);
   });
 });
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast::config::{ConfigErrors, Sources};
+use roomcast::config::ConfigErrors;
 use roomcast::{ServeConfig, Server};
 use roomcast_platform::logging::with_causes;
 use tokio::signal::unix::SignalKind;
@@ -323,7 +323,7 @@ impl Cluster {
                 ("groups", self.setup.groups.to_string()),
                 ("disk-reserve-bytes", DISK_RESERVE_BYTES.to_string()),
                 (
-                    "snapshot-every-entries",
+                    "test-snapshot-entries",
                     self.setup.snapshot_every_entries.to_string(),
                 ),
             ]);
@@ -405,7 +405,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
         ("ping-interval-ms", "1500"),
         ("ping-timeout-ms", "10000"),
         ("http-idle-timeout", "20s"),
-        ("outbox-frames-max", &outbox_frames),
+        ("test-outbox-frames", &outbox_frames),
         ("write-interval", &write_interval),
     ];
     let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
@@ -443,7 +443,7 @@ fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
 /// What `roomcast serve` does.
 async fn serve(flags: Arc<Mutex<Flags>>, has_handler: bool) -> End {
     let load = move || -> Result<ServeConfig, ConfigErrors> {
-        ServeConfig::check(Sources::collect(&flags.lock(), &|_| None))
+        ServeConfig::from_settings(flags.lock().clone())
     };
     let server = match load() {
         Ok(config) => Server::builder(config).without_log().reload(load),

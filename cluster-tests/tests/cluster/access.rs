@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ring::hmac;
-use roomcast::config::{ServeConfig, Sources};
+use roomcast::ServeConfig;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::jwt::{tomorrow, yesterday};
 use roomcast_cluster_tests::session::Session;
@@ -128,7 +128,7 @@ fn a_node_does_not_start_with_json_or_only_comments_as_credentials() {
             (flag, write(folder.path(), "file", text)),
         ];
         flags.extend((flag == "jwt-secret-file").then(|| ("jwt-audience", "a".to_owned())));
-        let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
+        let config = ServeConfig::from_settings(flags);
         config.map(drop).map_err(|errors| errors.to_string())
     };
     let set = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": SECRET }] });

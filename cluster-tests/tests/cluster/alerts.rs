@@ -60,7 +60,7 @@ async fn check_harmless(cluster: &Cluster, namespaces: &[&str]) {
 async fn a_missing_backend_is_critical_and_a_namespace_that_only_matches_a_pattern_is_not() {
     let spec = ClusterSpec::new(1)
         .flag("--backend-policies", "/app*=wait")
-        .flag("--backend-wait", "500ms");
+        .env("ROOMCAST_TEST_BACKEND_WAIT", "500ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (api, client) = (cluster.addrs[0].api, cluster.addrs[0].client);
     let backend = TestBackend::start(vec![api]);
@@ -103,7 +103,6 @@ async fn an_unreachable_webhook_is_critical_and_errors_for_one_stranger_are_not(
     let hooks = hooks.concat() + &format!("/down=http://{}", closed.local_addr().unwrap());
     let spec = ClusterSpec::new(1)
         .flag("--webhooks", &hooks)
-        .flag("--webhook-timeout", "500ms")
         .flag("--webhook-deadline", "500ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (api, client) = (cluster.addrs[0].api, cluster.addrs[0].client);

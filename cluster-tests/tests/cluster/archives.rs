@@ -61,7 +61,7 @@ async fn fill(client: Client, stopped: Arc<AtomicBool>) {
 async fn retained_events_of_mixed_batches_are_read_exactly_from_archives() {
     let spec = ClusterSpec::new(1)
         .flag("--groups", "1")
-        .flag("--snapshot-every-entries", "100")
+        .env("ROOMCAST_TEST_SNAPSHOT_ENTRIES", "100")
         .flag("--retention-by-namespace", "/=1d/1d,/other=1s/1s");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let mail = json!({ "subscriber": "mail", "ack": "manual" });

@@ -97,12 +97,11 @@ async fn handshakes_per_address_are_rate_limited() {
 
 #[tokio::test]
 async fn a_connection_above_its_rates_waits_and_loses_nothing() {
-    let limits = [
-        ("--events-per-connection", "20"),
-        ("--bytes-per-connection", "20KiB"),
-        ("--connects-per-connection", "2"),
-    ];
-    let cluster = node(&limits).await;
+    let spec = ClusterSpec::new(1)
+        .flag("--events-per-connection", "20")
+        .flag("--bytes-per-connection", "20KiB")
+        .env("ROOMCAST_TEST_CONNECT_RATE", "2");
+    let cluster = Cluster::start(&spec).await.unwrap();
     // Two seconds' worth more than the burst.
     let mut wire = joined(&cluster, json!({})).await;
     let started = Instant::now();

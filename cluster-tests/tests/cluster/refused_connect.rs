@@ -91,8 +91,8 @@ async fn in_process(dir: &std::path::Path) -> Server {
                 data: refuse.get("data").cloned(),
             })
         }));
-    let mut config = ServeConfig::single_node(dir);
-    config.disk_reserve_bytes = 0;
+    let config = ServeConfig::single_node(dir).with([("disk_reserve_bytes", 0)]);
+    let config = config.expect("valid settings");
     let building = Server::builder(config).namespace(RUST, namespace);
     let server = building.start().await.unwrap();
     timeout(SOON, server.ready()).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_connect_error_is_the_same_for_every_handler_type_and_node() {
 async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
     let spec = ClusterSpec::new(3)
         .flag("--backend-policies", "/app=wait,/refuse=refuse")
-        .flag("--backend-wait", "300ms");
+        .env("ROOMCAST_TEST_BACKEND_WAIT", "300ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let long = json!({ "identity": "x".repeat(10_000) });
     for addr in cluster.clients() {
@@ -195,7 +195,7 @@ async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
         assert_eq!((packet.kind, packet.data), ('4', payload));
         // Clients do not retry a rejection, so the node closes the transport when the wait expires.
         wire.try_send("40/app,".to_owned()).await;
-        // Just below the default `--backend-wait`, so the configured value must be in effect.
+        // Just below the usual wait, so the configured value must be in effect.
         let cut = wire.frame(Duration::from_secs(9)).await.unwrap();
         assert!(matches!(cut, Frame::Closed { .. }), "{cut:?}");
     }

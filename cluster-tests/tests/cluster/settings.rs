@@ -18,7 +18,7 @@ const SOON: Duration = Duration::from_secs(20);
 const COMPARISONS: u32 = 5;
 
 /// Every cluster setting with two values that make a difference within seconds.
-const SETTINGS: [(&str, &str, &str); 14] = [
+const SETTINGS: [(&str, &str, &str); 13] = [
     ("--retention", "1s", "10m"),
     ("--retention-by-namespace", "/a=1s,/*=5m", "/b=1s"),
     ("--retention-by-room", "/*#*=last:1", "/a#r*=1h"),
@@ -30,7 +30,6 @@ const SETTINGS: [(&str, &str, &str); 14] = [
     ("--keys-max", "100000", "5"),
     ("--event-bytes-max", "2kB", "20kB"),
     ("--rooms-per-socket-max", "100", "4"),
-    ("--room-name-bytes-max", "32", "200"),
     ("--namespaces-max", "3", "10000"),
     ("--lease", "3s", "6s"),
 ];

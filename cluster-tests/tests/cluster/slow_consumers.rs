@@ -29,7 +29,7 @@ const PHASE: usize = 12;
 /// One node with small outboxes, whose clients need not respond to PINGs for a while.
 fn spec() -> ClusterSpec {
     ClusterSpec::new(1)
-        .flag("--outbox-bytes-max", "128KiB")
+        .env("ROOMCAST_TEST_OUTBOX_BYTES", "128KiB")
         .flag("--ping-interval-ms", "600000")
 }
 

@@ -55,7 +55,7 @@ async fn publish(session: &mut Session, number: u64) {
 async fn a_node_that_installed_a_snapshot_replays_exactly_and_backfills_its_log() {
     let spec = ClusterSpec::new(3)
         .flag("--groups", "1")
-        .flag("--snapshot-every-entries", "100");
+        .env("ROOMCAST_TEST_SNAPSHOT_ENTRIES", "100");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let leader = cluster.leader(0).await.unwrap();
     let (away, third) = ((leader + 1) % 3, (leader + 2) % 3);

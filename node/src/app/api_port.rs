@@ -8,7 +8,7 @@ use roomcast_platform::shutdown::Tasks;
 use super::{Node, NodeHandle, ServeError, secrets};
 use crate::api::grpc;
 use crate::api::http::{self, ApiAuth, Services};
-use crate::config::{Mode, NodeConfig};
+use crate::config::{Mode, ServeConfig};
 
 /// Returns the API port's router. Its health and reflection streams end when `tasks` stop.
 pub(super) fn router(node: &Node, auth: &ApiAuth, tasks: &Tasks) -> Router {
@@ -35,7 +35,7 @@ pub(super) fn services(node: &Node) -> Services {
 }
 
 /// Without a token file, a production node rejects all application requests.
-pub(super) fn auth(config: &NodeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
+pub(super) fn auth(config: &ServeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
     match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => {
             let tokens = secrets::of_api(tokens, tasks)?;

@@ -10,7 +10,7 @@ use roomcast_platform::shutdown::Tasks;
 use super::ConfigReport;
 use crate::auth::Authenticator;
 use crate::auth::tokens::{KeyStore, TokenVerifier};
-use crate::config::{Mode, NodeConfig, Permissions};
+use crate::config::{Mode, Permissions, ServeConfig};
 use crate::pubsub::Authorizer;
 use crate::socketio::Namespaces;
 
@@ -26,7 +26,7 @@ pub(super) struct ClientAccess {
 
 impl ClientAccess {
     /// Reads the files. It blocks, but runs only once, before the node serves.
-    pub(super) fn open(config: &NodeConfig) -> io::Result<Self> {
+    pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
         let is_development = config.mode == Mode::Development;
         let open = |path: &std::path::PathBuf| {
             let read = {
@@ -107,7 +107,7 @@ impl ClientAccess {
     }
 }
 
-fn read_policy(path: &Path, config: &NodeConfig) -> Result<Permissions, String> {
+fn read_policy(path: &Path, config: &ServeConfig) -> Result<Permissions, String> {
     let policy = Permissions::read(path)?;
     match config.check_policy(&policy) {
         Ok(()) => Ok(policy),
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn a_reload_rejects_a_mistake() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         config.jwt.secret_file = Some("secret".into());
         for (line, is_accepted) in [
             ("", true),
@@ -141,7 +141,7 @@ mod tests {
     fn a_reload_rejects_a_policy_that_admits_no_client() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "['/']\nlobby = 'join'").unwrap();
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         let error = read_policy(file.path(), &config).err().unwrap();
         assert!(error.contains("no client could connect"), "{error}");
         config.jwt.secret_file = Some("secret".into());

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::{edge, metrics};
 
-use crate::config::{ConfigErrors, KeyFiles, NodeConfig, Permissions, Warning};
+use crate::config::{KeyFiles, Permissions, ServeConfig, Warning};
 use crate::diagnostics::Diagnostics;
 
 /// A bundle of certificates can cause any number. `roomcast config check` lists them all.
@@ -20,7 +20,7 @@ const KEY_FILES_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct ConfigReport {
     diagnostics: Arc<Diagnostics>,
     /// Locked during a report, so that an older report never replaces a newer one.
-    in_effect: Mutex<(NodeConfig, Arc<Permissions>)>,
+    in_effect: Mutex<(ServeConfig, Arc<Permissions>)>,
     /// The result of the latest search in the key files. It is locked after `in_effect`.
     key_file_warnings: Mutex<Vec<Warning>>,
 }
@@ -28,7 +28,7 @@ pub(super) struct ConfigReport {
 impl ConfigReport {
     /// Makes the first report. Blocks.
     pub(super) fn start(
-        config: &NodeConfig,
+        config: &ServeConfig,
         policy: &Arc<Permissions>,
         diagnostics: &Arc<Diagnostics>,
     ) -> Arc<Self> {
@@ -74,24 +74,7 @@ impl ConfigReport {
         self.publish(&in_effect.0, policy);
     }
 
-    /// Accepts a reloaded configuration, of which only the cluster settings take effect.
-    ///
-    /// # Errors
-    /// They have a mistake.
-    pub(super) fn accept_reload(&self, new: &NodeConfig) -> Result<(), ConfigErrors> {
-        let mut in_effect = self.in_effect.lock();
-        let (config, policy) = &mut *in_effect;
-        let checked = NodeConfig {
-            cluster: new.cluster.clone(),
-            ..config.clone()
-        };
-        checked.check_mistakes()?;
-        config.cluster = checked.cluster;
-        self.publish(config, policy);
-        Ok(())
-    }
-
-    fn publish(&self, config: &NodeConfig, policy: &Permissions) {
+    fn publish(&self, config: &ServeConfig, policy: &Permissions) {
         let mut warnings = config.warnings();
         warnings.extend_from_slice(&self.key_file_warnings.lock());
         let count = warnings.len();

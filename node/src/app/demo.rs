@@ -10,11 +10,11 @@ use crate::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Sock
 /// The built-in handler plus the event `whereami`. That event tells a client which node it is
 /// connected to, so that the user can kill that node.
 #[derive(Debug, Clone)]
-pub struct Demo {
+pub(crate) struct Demo {
     /// This node's ID.
-    pub node: NodeId,
+    pub(crate) node: NodeId,
     /// This node's process ID.
-    pub process: u32,
+    pub(crate) process: u32,
     /// Handles all other events.
     pub(crate) pubsub: Pubsub,
 }

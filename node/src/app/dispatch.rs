@@ -131,14 +131,14 @@ impl Resolver for Arc<Dispatcher> {
 impl Backends {
     /// Lets backends serve the namespaces that they register.
     #[must_use]
-    pub fn open(&self, namespaces: Namespaces) -> Namespaces {
+    pub(crate) fn open(&self, namespaces: Namespaces) -> Namespaces {
         namespaces.with_resolver(self.dispatcher())
     }
 
     /// Like [`Self::open`], but also opens every other namespace. The built-in handler serves those
     /// that no backend has ever served.
     #[must_use]
-    pub fn open_all(&self, namespaces: Namespaces) -> Namespaces {
+    pub(crate) fn open_all(&self, namespaces: Namespaces) -> Namespaces {
         self.open(namespaces).with_every_other(self.dispatcher())
     }
 

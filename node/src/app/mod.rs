@@ -15,11 +15,9 @@
 //! - `observing`: trace export and the Admin UI.
 //! - `demo`: the handler for the demo page.
 //! - `page`: serves the demo page.
-//! - `compat`: the public entry points that take a `ServeConfig`.
 
 mod api_port;
 mod clients;
-mod compat;
 mod config_report;
 pub(crate) mod demo;
 mod dispatch;
@@ -39,11 +37,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clients::ClientAccess;
-pub use compat::serve;
 use config_report::ConfigReport;
 pub(crate) use memory_watch::node_limit;
 pub(crate) use page::chat as chat_page;
-use roomcast_engine::{DrainPace, Engine, EngineConfig};
+use roomcast_engine::{DrainPace, Engine};
 use roomcast_platform::edge::{self, TcpListener};
 use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics::Metrics;
@@ -63,7 +60,7 @@ use crate::api::operations::Operations;
 use crate::app::demo::Demo;
 use crate::backend::{BackendDoor, Backends, HubSettings};
 use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
-use crate::config::{CorsOrigins, Mode, NodeConfig, Policy, Role};
+use crate::config::{CorsOrigins, Mode, Policy, Role, ServeConfig};
 use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
 use crate::pubsub::{Authorizer, Pubsub};
@@ -132,7 +129,7 @@ pub enum ServeError {
 /// Starts the API port. Probes and metrics work immediately, while clients get 503 until the node
 /// holds a lease.
 fn serve_api(
-    config: &NodeConfig,
+    config: &ServeConfig,
     node: &Node,
     listener: TcpListener,
     tasks: &Tasks,
@@ -160,7 +157,7 @@ struct ClientSide {
 
 impl ClientSide {
     fn start(
-        config: &NodeConfig,
+        config: &ServeConfig,
         node: &Node,
         entropy: Entropy,
         listener: TcpListener,
@@ -168,18 +165,11 @@ impl ClientSide {
         gate: Option<Gate>,
         tasks: Tasks,
     ) -> Result<Self, ServeError> {
-        let client_acceptor = Door::behind(gate);
-        let client_acceptor = Arc::new(match config.messages_follow_events() {
-            true => client_acceptor.following_events(),
-            false => client_acceptor,
-        });
+        let client_acceptor = Arc::new(Door::behind(gate).following_events());
         let heartbeat = config.engine.ping_interval + config.engine.ping_timeout;
         let forwarder = Forwarder::new(heartbeat);
         let acceptor = Arc::<Door>::clone(&client_acceptor);
-        let sessions = EngineConfig {
-            intake: (&config.rates).into(),
-            ..(&config.engine).into()
-        };
+        let sessions = config.engine_config();
         let engine = Engine::new(config.identity.node_id, sessions, entropy, acceptor)
             .with_wire(config.wire)
             .with_memory(Arc::clone(&node.memory));
@@ -201,7 +191,7 @@ impl ClientSide {
                 ..http
             },
             extra: development.then(|| {
-                let page = page::router(config.http.page_dir.clone());
+                let page = page::router(config.http.client_bundle_dir.clone());
                 page.merge(page::console(config.listen.api.port()))
             }),
             sessions_max,
@@ -221,7 +211,7 @@ impl ClientSide {
     /// node has joined its cluster.
     fn accept_clients(
         &self,
-        config: &NodeConfig,
+        config: &ServeConfig,
         node: &Node,
         cluster: &Arc<Cluster>,
         namespaces: Namespaces,
@@ -283,7 +273,7 @@ pub(crate) fn memory_of(role: Role, limit: u64, has_application: bool) -> Arc<Me
 
 impl Node {
     fn new(
-        config: &NodeConfig,
+        config: &ServeConfig,
         metrics: Metrics,
         tls: PortTls,
         clients: &ClientAccess,
@@ -340,7 +330,7 @@ fn listen(key: &'static str, address: std::net::SocketAddr) -> Result<TcpListene
 
 /// Returns the addresses at which peers may reach this node: the advertised address, its entry in
 /// the initial cluster, and the listen address if that is a specific one.
-fn advertised(config: &NodeConfig, chosen: Option<&String>) -> Vec<String> {
+fn advertised(config: &ServeConfig, chosen: Option<&String>) -> Vec<String> {
     let listens = config.listen.peer;
     let mut members = config.identity.initial_cluster.iter();
     let own = members.find(|member| member.id == config.identity.node_id);
@@ -362,7 +352,7 @@ fn advertised(config: &NodeConfig, chosen: Option<&String>) -> Vec<String> {
 }
 
 fn cluster_startup(
-    config: &NodeConfig,
+    config: &ServeConfig,
     peer: TcpListener,
     entropy: Entropy,
     node: &Node,
@@ -421,7 +411,7 @@ fn cluster_startup(
     }
 }
 
-fn own_settings(config: &NodeConfig) -> OwnSettings {
+fn own_settings(config: &ServeConfig) -> OwnSettings {
     OwnSettings {
         settings: config.cluster.to_proto(),
         given: config.cluster_given.clone(),
@@ -429,7 +419,7 @@ fn own_settings(config: &NodeConfig) -> OwnSettings {
 }
 
 /// By default, a production node leaves CORS to the proxy in front of it.
-fn cors(config: &NodeConfig) -> Cors {
+fn cors(config: &ServeConfig) -> Cors {
     match (&config.http.cors_origins, config.mode) {
         // The port has already rejected every origin that is neither loopback nor listed.
         (None | Some(CorsOrigins::Listed(_)), Mode::Development) => Cors::AnyOrigin,
@@ -440,7 +430,7 @@ fn cors(config: &NodeConfig) -> Cors {
 
 /// Starts serving backends. In development, the default fallback for a namespace without a backend
 /// is the built-in handler.
-fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
+fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
     let permits = clients.permits.clone();
     let builtin: SharedHandler = match config.mode {
         Mode::Production => {
@@ -457,7 +447,7 @@ fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess)
             Mode::Development => Policy::Builtin,
         },
         start_grace: match may_come {
-            true => config.backends.wait.max(limits::BACKEND_START_GRACE),
+            true => limits::BACKEND_START_GRACE,
             false => Duration::ZERO,
         },
         builtin,
@@ -466,7 +456,7 @@ fn backends(config: &NodeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess)
     Backends::start_with_policy(Arc::clone(cluster), settings, clients.listed())
 }
 
-fn demo(config: &NodeConfig, permits: Option<Authorizer>) -> Demo {
+fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
     Demo {
         node: config.identity.node_id,
         process: std::process::id(),
@@ -479,7 +469,7 @@ fn demo(config: &NodeConfig, permits: Option<Authorizer>) -> Demo {
 /// Shuts the node down gracefully. It becomes unready, rejects new sessions, transfers leadership,
 /// closes sessions gradually, waits for their handlers, ends the backend streams, and stops Raft.
 async fn shut_down(
-    config: &NodeConfig,
+    config: &ServeConfig,
     cluster: &Arc<Cluster>,
     client_side: &ClientSide,
     backends: Option<&Backends>,

@@ -8,12 +8,12 @@ use roomcast_platform::traces;
 
 use super::Node;
 use crate::api::http::ApiAuth;
-use crate::config::NodeConfig;
+use crate::config::ServeConfig;
 use crate::diagnostics::admin_ui::AdminUi;
 use crate::socketio::Namespaces;
 
 /// Starts exporting traces, if a collector is configured.
-pub(super) fn trace(config: &NodeConfig, tasks: &Tasks) -> io::Result<()> {
+pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
     let observing = &config.observing;
     if let Some(endpoint) = &observing.trace_endpoint {
         let ca_file = config.tls.outgoing_ca_file.as_deref();
@@ -31,7 +31,7 @@ pub(super) fn trace(config: &NodeConfig, tasks: &Tasks) -> io::Result<()> {
 /// Adds the Admin UI namespace, which accepts the same tokens as the admin commands. An application
 /// namespace with the same name takes precedence.
 pub(super) fn open_admin_ui(
-    config: &NodeConfig,
+    config: &ServeConfig,
     node: &Node,
     namespaces: Namespaces,
     auth: ApiAuth,

@@ -1,5 +1,5 @@
-//! Serves the embedded demo pages. They use the official Socket.IO client if its npm package is
-//! installed, and a small embedded client otherwise.
+//! Serves the embedded demo pages. They use the official Socket.IO client if the node has
+//! `client_bundle_dir`, and a small embedded client otherwise.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,8 +12,8 @@ use axum::http::{HeaderMap, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::get;
 
-/// The official client in its npm package, below `--page-dir`.
-const CLIENT_FILE: &str = "node_modules/socket.io-client/dist/socket.io.min.js";
+/// The official client in `client_bundle_dir`.
+const CLIENT_FILE: &str = "socket.io.min.js";
 const INDEX: &str = include_str!("../../demo/index.html");
 const OWN_CLIENT: &str = include_str!("../../demo/client.js");
 const CHAT_INDEX: &str = include_str!("../../demo/chat/index.html");
@@ -39,18 +39,18 @@ const ASSETS: &[(&str, &str)] = &[
     ("chat/style.css", include_str!("../../demo/chat/style.css")),
 ];
 
-/// Serves the page of development mode at `/`. `page_dir` contains the page's npm packages.
-pub(super) fn router(page_dir: Option<PathBuf>) -> Router {
-    assets(page_dir).route("/", get(Html(INDEX)))
+/// Serves the page of development mode at `/`.
+pub(super) fn router(bundle_dir: Option<PathBuf>) -> Router {
+    assets(bundle_dir).route("/", get(Html(INDEX)))
 }
 
 /// Serves the chat page of production mode at `/`. It connects to the listen address `cluster`.
-pub(crate) fn chat(page_dir: Option<PathBuf>, cluster: SocketAddr) -> Router {
+pub(crate) fn chat(bundle_dir: Option<PathBuf>, cluster: SocketAddr) -> Router {
     let index = move |headers: HeaderMap| async move { Html(chat_index(cluster, &headers)) };
-    assets(page_dir).route("/", get(index))
+    assets(bundle_dir).route("/", get(index))
 }
 
-fn assets(page_dir: Option<PathBuf>) -> Router {
+fn assets(bundle_dir: Option<PathBuf>) -> Router {
     let mut router = Router::new().route("/demo/socket.io.js", get(client));
     for &(path, text) in ASSETS {
         let kind = match path.rsplit_once('.') {
@@ -60,7 +60,7 @@ fn assets(page_dir: Option<PathBuf>) -> Router {
         let asset = move || async move { ([(header::CONTENT_TYPE, kind)], text) };
         router = router.route(&format!("/demo/{path}"), get(asset));
     }
-    router.with_state(Arc::new(page_dir))
+    router.with_state(Arc::new(bundle_dir))
 }
 
 /// The chat page. A cluster that listens on all addresses is reached at the host of the request.
@@ -90,8 +90,8 @@ pub(super) fn console(api_port: u16) -> Router {
     Router::new().route("/console", get(lead))
 }
 
-async fn client(State(page_dir): State<Arc<Option<PathBuf>>>) -> Response {
-    let installed = match page_dir.as_ref() {
+async fn client(State(bundle_dir): State<Arc<Option<PathBuf>>>) -> Response {
+    let installed = match bundle_dir.as_ref() {
         Some(dir) => tokio::fs::read(dir.join(CLIENT_FILE)).await.ok(),
         None => None,
     };
@@ -105,8 +105,8 @@ mod tests {
 
     use super::*;
 
-    async fn served(page_dir: Option<PathBuf>) -> String {
-        let response = client(State(Arc::new(page_dir))).await;
+    async fn served(bundle_dir: Option<PathBuf>) -> String {
+        let response = client(State(Arc::new(bundle_dir))).await;
         let bytes = to_bytes(response.into_body(), usize::MAX).await.unwrap();
         String::from_utf8(bytes.to_vec()).unwrap()
     }
@@ -132,7 +132,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(served(Some(dir.path().into())).await, OWN_CLIENT);
         let file = dir.path().join(CLIENT_FILE);
-        std::fs::create_dir_all(file.parent().unwrap()).unwrap();
         std::fs::write(file, "official").unwrap();
         assert_eq!(served(Some(dir.path().into())).await, "official");
     }

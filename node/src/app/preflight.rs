@@ -10,7 +10,7 @@ use roomcast_platform::tls::MemberTls;
 
 use super::{ClientAccess, PortTls, ServeError, cors};
 use crate::client_port::HttpSettings;
-use crate::config::{KeyFiles, NodeConfig, Permissions, Warning};
+use crate::config::{KeyFiles, Permissions, ServeConfig, Warning};
 
 /// The contents of the files that a configuration names.
 pub(crate) struct Preflight {
@@ -24,7 +24,7 @@ impl Preflight {
     ///
     /// # Errors
     /// All errors, of which there is at least one.
-    pub(crate) fn run(config: &NodeConfig) -> Result<Self, Vec<ServeError>> {
+    pub(crate) fn run(config: &ServeConfig) -> Result<Self, Vec<ServeError>> {
         let mut errors = Vec::new();
         let clients = record(ClientAccess::open(config), &mut errors);
         let tls = record(PortTls::open(config), &mut errors);
@@ -32,9 +32,6 @@ impl Preflight {
             HttpSettings::from_config(&config.http, cors(config)),
             &mut errors,
         );
-        if let Err(mistakes) = config.check_mistakes() {
-            errors.push(io::Error::new(io::ErrorKind::InvalidInput, mistakes).into());
-        }
         if config
             .webhooks
             .hooks
@@ -59,7 +56,7 @@ impl Preflight {
 
     /// Like [`Self::run`], but also rejects certificates with which every handshake fails. A node
     /// starts with those, because it can reload them.
-    pub(crate) fn check(config: &NodeConfig) -> Result<Self, Vec<ServeError>> {
+    pub(crate) fn check(config: &ServeConfig) -> Result<Self, Vec<ServeError>> {
         let loaded = Self::run(config)?;
         let errors = PortTls::verify(config);
         match errors.is_empty() {
@@ -69,7 +66,7 @@ impl Preflight {
     }
 
     /// Logs the warnings about the key files, because an ignored certificate can be the cause.
-    fn fail(config: &NodeConfig, errors: Vec<ServeError>) -> Result<Self, Vec<ServeError>> {
+    fn fail(config: &ServeConfig, errors: Vec<ServeError>) -> Result<Self, Vec<ServeError>> {
         KeyFiles::of(config)
             .warnings()
             .iter()
@@ -93,7 +90,13 @@ fn record<T>(outcome: Result<T, impl Into<ServeError>>, errors: &mut Vec<ServeEr
 }
 
 /// Fails if this machine has no root certificates.
-fn outgoing_tls(config: &NodeConfig) -> io::Result<()> {
+fn outgoing_tls(config: &ServeConfig) -> io::Result<()> {
     let ca_file = config.tls.outgoing_ca_file.as_deref();
-    https::Client::new(true, ca_file, Proxies::from_env(), config.webhooks.timeout).map(drop)
+    https::Client::new(
+        true,
+        ca_file,
+        Proxies::from_env(),
+        config.webhooks.timeout(),
+    )
+    .map(drop)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
-use roomcast_cluster::{ApiRequestHandler, Cluster, NodeRequestError};
+use roomcast_cluster::{ApiRequestHandler, Cluster};
 use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_proto::peer::AskResponse;
 use roomcast_types::limits::ASK_ALL_TIMEOUT;
@@ -80,7 +80,7 @@ impl KeyStore for DiskAndPeers {
                 sleep(CLUSTER_POLL).await;
             }
         });
-        let mut is_partial = connected.await.is_err();
+        let is_partial = connected.await.is_err();
         let members = cluster.consensus().members().into_iter();
         let requests = members
             .filter(|member| member.id != cluster.consensus().node_id())
@@ -95,12 +95,9 @@ impl KeyStore for DiskAndPeers {
             });
         let mut copies = Vec::new();
         for response in join_all(requests).await {
-            match response.map(|it| serde_json::from_slice::<Vec<KeyCopy>>(&it.body)) {
-                Ok(Ok(received)) => copies.extend(received),
-                // The node runs an earlier version, and would lose its keys in a restart.
-                Ok(Err(_)) => is_partial = true,
-                Err(NodeRequestError::Unknown(_) | NodeRequestError::NoResponse(..)) => {}
-            }
+            // A node that does not respond gets the keys from the others when it returns.
+            let body = response.ok().map(|it| it.body).unwrap_or_default();
+            copies.extend(serde_json::from_slice::<Vec<KeyCopy>>(&body).unwrap_or_default());
         }
         FoundCopies { copies, is_partial }
     }

@@ -1,5 +1,4 @@
-//! Reloads API tokens and webhook secrets when their files change. Values that an application sets
-//! in its configuration without a file never change.
+//! Reloads API tokens and webhook secrets when their files change.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::shutdown::Tasks;
 use tokio::sync::watch;
 
-use crate::config::{self, ApiTokens, NodeConfig, WebhookSecret};
+use crate::config::{self, ApiTokens, ServeConfig, WebhookSecret};
 
 /// Watches the API port's tokens.
 pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Receiver<ApiTokens>> {
@@ -24,28 +23,18 @@ pub(super) fn of_api(tokens: &ApiTokens, tasks: &Tasks) -> io::Result<watch::Rec
 
 /// Watches the webhook signing secrets.
 pub(super) fn of_webhooks(
-    config: &NodeConfig,
+    config: &ServeConfig,
     tasks: &Tasks,
 ) -> io::Result<watch::Receiver<Vec<WebhookSecret>>> {
-    let given = &config.webhooks.secrets;
-    let own = || Ok(watch::channel(given.clone()).1);
-    let file = config.webhooks.secret_file.as_ref();
-    let Some(file) = file.and_then(|file| file.to_str()).map(str::to_owned) else {
-        return own();
+    let Some(file) = &config.webhooks.secret_file else {
+        return Ok(watch::channel(Vec::new()).1);
     };
-    if config.webhooks.hooks.is_empty() {
-        return own();
-    }
+    let file = file.display().to_string();
     let read = {
         let file = file.clone();
         move || config::webhook_secrets(&file).map_err(|(wrong, _)| wrong)
     };
-    let watched = open("webhook-secret-file", file, read)?;
-    // The application has replaced the file's secrets with its own.
-    if *watched.get() != *given {
-        return own();
-    }
-    follow(watched, tasks)
+    follow(open("webhook-secret-file", file, read)?, tasks)
 }
 
 fn open<T: Send + Sync + 'static>(
@@ -80,7 +69,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::config::Sources;
 
     fn secret(letter: char) -> String {
         format!("whsec_{}\n", letter.to_string().repeat(32))
@@ -98,23 +86,15 @@ mod tests {
             ("webhooks", "/orders=http://127.0.0.1:1/hooks"),
             ("webhook-secret-file", file.to_str().unwrap()),
         ];
-        let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
-        let mut config = NodeConfig::check(Sources::collect(&flags, &|_| None)).unwrap();
+        let config = ServeConfig::from_settings(flags).unwrap();
         let tasks = Tasks::new();
         let mut secrets = of_webhooks(&config, &tasks).unwrap();
-        let old = config.webhooks.secrets.clone();
-        assert_eq!(*secrets.borrow_and_update(), old);
+        assert_eq!(secrets.borrow_and_update().len(), 1);
 
         std::fs::write(&file, secret('A') + &secret('B')).unwrap();
         let changed = tokio::time::timeout(Duration::from_secs(30), secrets.changed());
         changed.await.unwrap().unwrap();
         assert_eq!(secrets.borrow().len(), 2);
-
-        // An application that sets its own secrets keeps them.
-        config.webhooks.secrets = old.clone();
-        let mut own = of_webhooks(&config, &tasks).unwrap();
-        assert_eq!(*own.borrow_and_update(), old);
-        assert!(own.changed().await.is_err(), "nothing changes them");
         tasks.stop();
     }
 }

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::backend::Backends;
 use crate::backend::webhook;
-use crate::config::{ConfigErrors, Mode, NodeConfig, Role};
+use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
 use crate::diagnostics::exposure;
 use crate::kubernetes::statefulset;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
@@ -34,7 +34,7 @@ use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 const READY_STEP: Duration = Duration::from_millis(5);
 
 /// See [`ServerBuilder::reload`].
-struct Reload(Box<dyn Fn() -> Result<NodeConfig, ConfigErrors> + Send + Sync>);
+struct Reload(Box<dyn Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync>);
 
 impl std::fmt::Debug for Reload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Reload {
 #[must_use = "a server is started by `start` or `run`"]
 #[derive(Debug)]
 pub struct ServerBuilder {
-    config: NodeConfig,
+    config: ServeConfig,
     /// The application's namespaces. `None` means the defaults of `roomcast serve`.
     namespaces: Option<Namespaces>,
     names: BTreeSet<String>,
@@ -182,10 +182,11 @@ impl ServerBuilder {
         self
     }
 
-    /// See [`Self::reload`].
-    pub(crate) fn on_sighup(
+    /// Sets the function that reloads the configuration on SIGHUP. Changed cluster settings are
+    /// proposed immediately. Other keys need a restart.
+    pub fn reload(
         mut self,
-        read: impl Fn() -> Result<NodeConfig, ConfigErrors> + Send + Sync + 'static,
+        read: impl Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync + 'static,
     ) -> Self {
         self.reload = Some(Reload(Box::new(read)));
         self
@@ -331,14 +332,14 @@ impl ServerBuilder {
 }
 
 /// Assigns the node ID. A gateway gets a new one at each start.
-fn with_node_id(mut config: NodeConfig, entropy: &Entropy) -> NodeConfig {
+fn with_node_id(mut config: ServeConfig, entropy: &Entropy) -> ServeConfig {
     if config.role == Role::Gateway {
         config.identity.node_id = roomcast_raft::gateway_id(entropy);
     }
     config
 }
 
-fn remembered(config: &NodeConfig) -> SettingsMemory {
+fn remembered(config: &ServeConfig) -> SettingsMemory {
     match config.role {
         Role::All | Role::Core => SettingsMemory::open(&config.identity.data_dir),
         Role::Gateway => SettingsMemory::of_gateway(),
@@ -347,7 +348,7 @@ fn remembered(config: &NodeConfig) -> SettingsMemory {
 
 /// Opens the client port, the API port and, unless it is given, the peer port.
 fn listen_all(
-    config: &NodeConfig,
+    config: &ServeConfig,
     peer: Option<TcpListener>,
 ) -> Result<[TcpListener; 3], ServeError> {
     let client = listen("client-addr", config.listen.client)?;
@@ -368,7 +369,7 @@ fn open_to(backends: &Backends, opened: Namespaces, opens_all: bool) -> Namespac
 }
 
 fn open_webhooks(
-    config: &NodeConfig,
+    config: &ServeConfig,
     memory: &Memory,
     tasks: &Tasks,
     opened: Option<Namespaces>,
@@ -417,7 +418,7 @@ fn raise_file_limit(sessions_max: usize) {
 /// # }
 /// ```
 pub struct Server {
-    config: NodeConfig,
+    config: ServeConfig,
     node: Node,
     client_side: ClientSide,
     cluster: Arc<Cluster>,
@@ -436,7 +437,9 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    pub(crate) fn from_config(config: NodeConfig) -> ServerBuilder {
+    /// Starts building a server. [`crate::serve_config`] reads a configuration from flags,
+    /// environment variables and a file. [`ServeConfig::single_node`] suits tests and first steps.
+    pub fn builder(config: ServeConfig) -> ServerBuilder {
         ServerBuilder {
             config,
             namespaces: None,
@@ -525,8 +528,7 @@ impl Server {
         let Some(Reload(read)) = &self.reload else {
             return tracing::info!("SIGHUP: this application does not reload its configuration");
         };
-        let report = &self.node.config_report;
-        let outcome = read().and_then(|config| report.accept_reload(&config).map(|()| config));
+        let outcome = read();
         roomcast_platform::metrics::file_refused("config").set(f64::from(outcome.is_err()));
         match outcome {
             Ok(config) => {

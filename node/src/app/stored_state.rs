@@ -16,7 +16,7 @@ use roomcast_platform::shutdown::Tasks;
 use roomcast_types::units::show_mebibytes;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{NodeConfig, Role};
+use crate::config::{Role, ServeConfig};
 
 const FILE_NAME: &str = "memory.json";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const HEAP_PERCENT_MIN: u64 = 40;
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Record {
     state_bytes: u64,
-    /// The memory limit of the node that held this state. Version 0.3.0 and restores omit it.
+    /// The memory limit of the node that held this state. A restore omits it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     memory_limit: Option<u64>,
 }
@@ -61,7 +61,7 @@ pub(crate) fn record(directory: &Path, state_bytes: u64) -> io::Result<()> {
 }
 
 /// Returns the record of the state, or an error if the state cannot fit.
-pub(super) fn check(config: &NodeConfig, memory: &Memory) -> io::Result<Record> {
+pub(super) fn check(config: &ServeConfig, memory: &Memory) -> io::Result<Record> {
     if config.role == Role::Gateway {
         return Ok(Record::default());
     }
@@ -138,7 +138,7 @@ mod tests {
 
     /// Returns the size that a node with so many MiB reads from a directory, or its error.
     fn start(directory: &Path, mebibytes: u64) -> io::Result<u64> {
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         (config.role, config.identity.data_dir) = (Role::All, directory.into());
         Ok(check(&config, &Memory::new(mebibytes << 20, true))?.state_bytes)
     }

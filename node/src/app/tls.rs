@@ -5,7 +5,7 @@ use std::io;
 use roomcast_platform::shutdown::Tasks;
 use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, TlsPort};
 
-use crate::config::NodeConfig;
+use crate::config::ServeConfig;
 
 /// The TLS configuration of each port. `None` means plaintext.
 #[derive(Debug, Clone)]
@@ -20,7 +20,7 @@ impl PortTls {
     ///
     /// # Errors
     /// A file is unusable, or the secret is missing. The error names its configuration key.
-    pub(super) fn open(config: &NodeConfig) -> io::Result<Self> {
+    pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
         let tls = &config.tls;
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
             let files = files.clone();
@@ -37,7 +37,7 @@ impl PortTls {
     }
 
     /// Returns an error for each certificate with which handshakes would fail.
-    pub(super) fn verify(config: &NodeConfig) -> Vec<io::Error> {
+    pub(super) fn verify(config: &ServeConfig) -> Vec<io::Error> {
         let tls = &config.tls;
         let outcomes = [
             (

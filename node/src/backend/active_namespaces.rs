@@ -87,7 +87,7 @@ async fn learn_group(hub: &Hub, group: &Group) {
 mod tests {
     use super::*;
     use crate::backend::{Backends, HubSettings};
-    use crate::config::{NodeConfig, Policy};
+    use crate::config::{Policy, ServeConfig};
     use crate::pubsub::Pubsub;
     use crate::socketio::Namespaces;
     use crate::socketio::testing::Node;
@@ -100,7 +100,7 @@ mod tests {
         client.send("40/chat,").await;
         assert!(client.next().await.starts_with("40/chat,"));
         let settings = HubSettings {
-            config: NodeConfig::defaults().backends,
+            config: ServeConfig::defaults().backends,
             policy: Policy::Wait,
             start_grace: Duration::from_millis(1),
             builtin: Arc::new(Pubsub::default()),

@@ -2,12 +2,9 @@
 
 use roomcast_platform::request::RequestError;
 
-use crate::config::parse;
-use crate::kubernetes::pod::PodError;
-
 /// Why a command that calls the API port failed.
 #[derive(Debug, thiserror::Error)]
-pub enum OperatorError {
+pub(crate) enum OperatorError {
     /// `--api` is not a valid address.
     #[error("flag --api {wrong}; expected: {right}")]
     Address {
@@ -36,15 +33,6 @@ pub enum OperatorError {
         /// The problem.
         wrong: String,
     },
-    /// `--delay` is not a valid duration.
-    #[error("flag --delay {wrong}; expected: {}", parse::DURATION_FORM)]
-    Delay {
-        /// The problem.
-        wrong: String,
-    },
-    /// The pod's StatefulSet could not be read.
-    #[error(transparent)]
-    Pod(#[from] PodError),
     /// The node did not respond.
     #[error(transparent)]
     Request(#[from] RequestError),
@@ -64,17 +52,4 @@ pub enum OperatorError {
         /// The parse error.
         source: serde_json::Error,
     },
-}
-
-impl OperatorError {
-    /// Whether the node rejected the API token, so that a retry cannot succeed.
-    pub(super) fn is_unauthorized(&self) -> bool {
-        matches!(
-            self,
-            Self::Refused {
-                status: 401 | 403,
-                ..
-            }
-        )
-    }
 }

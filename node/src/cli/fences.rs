@@ -145,9 +145,6 @@ fn is_temporary(error: &OperatorError) -> bool {
 /// Adds the operator's next step to an error.
 pub(super) fn advise(error: OperatorError) -> Failure {
     let advice = match &error {
-        OperatorError::Refused { status: 404, .. } => {
-            "the node's version has no fences: upgrade all nodes first"
-        }
         OperatorError::Refused { status: 409, .. } => {
             "`roomcast namespace list` shows the current fences"
         }

@@ -66,7 +66,6 @@ use roomcast_platform::logging::{LogError, flush_log, with_causes};
 use roomcast_platform::printable;
 use runtime::{block_on, run_service};
 pub use serve::serve_config;
-pub use settings::sources;
 
 use crate::config::ConfigErrors;
 
@@ -132,7 +131,7 @@ impl Command {
             Self::Drain(args) => print(&block_on(drain::run(&args))?)?,
             Self::TransferLeader(args) => print(&block_on(transfer_leader::run(&args))?)?,
             Self::Snapshot(args) => print(&block_on(snapshot::run(&args))?)?,
-            Self::PreStop(args) => print(&block_on(pre_stop::run(&args))?)?,
+            Self::PreStop(args) => print(block_on(pre_stop::run(&args))?)?,
             Self::Check(args) => print(&block_on(check::run(&args))?)?,
             Self::Client(args) => return run_service(None, client::run(&args)),
             Self::Backup(args) => {
@@ -157,8 +156,7 @@ impl Command {
 }
 
 /// The definition of the whole command line.
-#[must_use]
-pub fn command() -> clap::Command {
+pub(crate) fn command() -> clap::Command {
     Command::augment_subcommands(clap::Command::new("roomcast"))
         .version(env!("CARGO_PKG_VERSION"))
         .about("A clustered realtime server for unmodified Socket.IO clients")
@@ -166,8 +164,7 @@ pub fn command() -> clap::Command {
         .arg_required_else_help(true)
 }
 
-/// The entry point of the `roomcast` binary. It is not part of the supported API.
-#[doc(hidden)]
+/// The entry point of the `roomcast` binary.
 #[must_use]
 pub fn main() -> ExitCode {
     let parsed = Command::from_arg_matches(&command().get_matches());

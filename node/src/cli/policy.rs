@@ -27,7 +27,7 @@ const ACTIONS: [&str; 9] = [
 /// An invalid flag of `roomcast policy check`.
 #[derive(Debug, thiserror::Error)]
 #[error("flag --{flag} {problem}")]
-pub struct PolicyError {
+pub(crate) struct PolicyError {
     flag: &'static str,
     problem: String,
 }

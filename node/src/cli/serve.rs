@@ -8,8 +8,7 @@ use super::settings::{self, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
 use crate::app::Server;
 use crate::app::logging::warn_about_unknown_variables;
-use crate::config::keys::{FILE_KEY, KEYS, Section};
-use crate::config::{ConfigErrors, NodeConfig, ServeConfig};
+use crate::config::{ConfigErrors, FILE_KEY, KEYS, Section, ServeConfig};
 
 const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
     nodes remove members whose pods were scaled away. Its value, for example 30s, is the time that \
@@ -33,7 +32,7 @@ For production, see docs/guides/cluster.md and `roomcast serve --help`.";
 /// Returns all configuration errors at once.
 pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
     let matches = <Args as clap::Args>::augment_args(clap::Command::new("serve")).get_matches();
-    ServeConfig::check(settings::sources(&matches))
+    ServeConfig::check(SettingFlags::new(&matches).sources())
 }
 
 /// None of the required settings was given.
@@ -52,18 +51,18 @@ pub(super) struct Args {
 pub(super) fn flags() -> impl Iterator<Item = Arg> {
     let keys = KEYS.iter().filter(|key| key.section != Section::Dev);
     let keys = keys.filter(|key| key.has_flag());
-    [&FILE_KEY].into_iter().chain(keys).map(settings::flag)
+    [&*FILE_KEY].into_iter().chain(keys).map(settings::flag)
 }
 
 pub(super) fn run(args: Args) -> Result<(), Failure> {
-    let config = NodeConfig::check(args.settings.sources()).map_err(with_first_steps)?;
+    let config = ServeConfig::check(args.settings.sources()).map_err(with_first_steps)?;
     config.require_secret()?;
     start_log()?;
     process::end_with_parent()?;
-    let load = move || NodeConfig::check(args.settings.sources());
+    let load = move || ServeConfig::check(args.settings.sources());
     let memory_limit = config.memory_limit;
-    let server = Server::from_config(config).alone_in_process();
-    run_service(memory_limit, server.on_sighup(load).run())
+    let server = Server::builder(config).alone_in_process();
+    run_service(memory_limit, server.reload(load).run())
         .inspect_err(|_| warn_about_unknown_variables())
 }
 

@@ -2,11 +2,13 @@
 
 use clap::{Arg, ArgMatches, FromArgMatches};
 
-use crate::config::Sources;
-use crate::config::keys::{FILE_KEY, KEYS, Key};
+use crate::config::{FILE_KEY, KEYS, Key, Sources};
 
 /// The flag of `roomcast dev` that stands for `--restart off`.
 pub(super) const NO_RESTART: &str = "no-restart";
+
+/// Follows a default that applies only to production mode.
+pub(super) const OFF_IN_DEVELOPMENT: &str = ", or off in development";
 
 pub(super) const SOURCES_HELP: &str = "A setting can be given as a flag, as a ROOMCAST_ \
     environment variable or as a key in the configuration file. Flags override variables, and \
@@ -19,9 +21,9 @@ pub(super) const SOURCES_HELP: &str = "A setting can be given as a flag, as a RO
 pub(super) struct SettingFlags(Vec<(&'static str, String)>);
 
 impl SettingFlags {
-    fn new(matches: &ArgMatches) -> Self {
+    pub(super) fn new(matches: &ArgMatches) -> Self {
         let text = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();
-        let keys = KEYS.iter().chain([&FILE_KEY]);
+        let keys = KEYS.iter().chain([&*FILE_KEY]);
         let mut flags: Vec<_> = keys
             .filter_map(|key| Some((key.flag, text(key.flag)?)))
             .collect();
@@ -62,23 +64,22 @@ impl clap::Args for SettingFlags {
     }
 }
 
-/// Collects the settings from a command's flags, the environment and the configuration file.
-#[must_use]
-pub fn sources(matches: &ArgMatches) -> Sources {
-    SettingFlags::new(matches).sources()
-}
-
 /// `--config`, followed by the flags of the named settings.
 pub(super) fn flags(names: &[&str]) -> Vec<Arg> {
-    let keys = names.iter().map(|name| key(name));
-    [&FILE_KEY].into_iter().chain(keys).map(flag).collect()
+    let keys = names.iter().map(|name| Key::known(name));
+    [&*FILE_KEY].into_iter().chain(keys).map(flag).collect()
 }
 
-/// The flag of a setting. Its help also names the default, the variable and the file key.
+/// The flag of a setting. Its help also names the range, the default, the variable and the file key.
 pub(super) fn flag(key: &Key) -> Arg {
     let mut help = key.help.to_owned();
-    if let Some(default) = key.default {
-        help.push_str(&format!(" [default: {default}]"));
+    if let Some(range) = &key.range {
+        help.push_str(&format!(" [range: {range}]"));
+    }
+    if let Some(default) = &key.default {
+        let development = key.is_off_in_development.then_some(OFF_IN_DEVELOPMENT);
+        let development = development.unwrap_or_default();
+        help.push_str(&format!(" [default: {default}{development}]"));
     }
     help.push_str(&format!(" [env: {}]", key.variable()));
     if key.flag != FILE_KEY.flag {
@@ -90,8 +91,4 @@ pub(super) fn flag(key: &Key) -> Arg {
         .help_heading(key.section.heading())
         .allow_hyphen_values(true)
         .help(help)
-}
-
-pub(super) fn key(flag: &str) -> &'static Key {
-    Key::find(flag).expect("the flag is in the key table")
 }

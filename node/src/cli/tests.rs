@@ -3,7 +3,7 @@
 mod generated_pages;
 
 use super::*;
-use crate::config::keys::{KEYS, Section};
+use crate::config::{KEYS, Key, Section};
 
 #[test]
 fn the_command_line_is_consistent_and_names_every_key() {
@@ -15,7 +15,10 @@ fn the_command_line_is_consistent_and_names_every_key() {
         .unwrap()
         .render_help()
         .to_string();
-    for key in KEYS.iter().filter(|key| key.section != Section::Dev) {
+    assert!(!serve.contains("--test-") && !serve.contains("ROOMCAST_TEST_"));
+    assert!(serve.contains("[range: 1 to 256] [default: 4]"));
+    let is_shown = |key: &&Key| !matches!(key.section, Section::Dev | Section::Test);
+    for key in KEYS.iter().filter(is_shown) {
         let flag = format!("--{} <{}>", key.flag, key.value);
         assert_eq!(
             serve.contains(&flag),
@@ -34,7 +37,7 @@ fn the_command_line_is_consistent_and_names_every_key() {
         "--port",
         "--bind",
         "--data-dir",
-        "--page-dir",
+        "--client-bundle-dir",
         "--no-restart",
         "--retention",
     ] {
@@ -55,7 +58,8 @@ fn flags_reach_the_configuration() {
     ];
     let matches = command().try_get_matches_from(line).unwrap();
     let (_, matches) = matches.subcommand().unwrap();
-    let config = crate::config::DevSettings::check(sources(matches)).unwrap();
+    let config =
+        crate::config::DevSettings::check(settings::SettingFlags::new(matches).sources()).unwrap();
     assert_eq!(
         (config.node_count, config.port, config.restart),
         (2, 3000, None)
@@ -74,7 +78,7 @@ fn every_command_parses_into_its_typed_arguments() {
         "drain",
         "transfer-leader --group 0 --to 2",
         "snapshot",
-        "pre-stop --leave-if-scaled-down",
+        "pre-stop --read-statefulset",
         "check --for 1s",
         "client lobby --follow --transport polling",
         "backup --to -",

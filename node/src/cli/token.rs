@@ -25,7 +25,7 @@ const RESERVED_CLAIMS: [(&str, &str); 4] = [
 /// An invalid flag of `roomcast token`.
 #[derive(Debug, thiserror::Error)]
 #[error("flag --{flag} {problem}; expected: {expected}")]
-pub struct TokenError {
+pub(crate) struct TokenError {
     flag: &'static str,
     problem: String,
     expected: String,

@@ -1,13 +1,11 @@
 //! CORS for the Engine.IO path (Fetch standard, "CORS protocol"). Browsers enforce it only for
 //! polling, so `credentials` protects a WebSocket.
 
-use std::time::Duration;
-
 use axum::body::Body;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
-    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_HEADERS,
-    CONTENT_LENGTH, HeaderValue, ORIGIN, VARY,
+    ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_HEADERS, CONTENT_LENGTH, HeaderValue,
+    ORIGIN, VARY,
 };
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 
@@ -45,11 +43,7 @@ impl From<&CorsOrigins> for Cors {
 
 impl Cors {
     /// Returns the response to a preflight request, or `None` if CORS is off or this is not one.
-    pub(super) fn preflight<B>(
-        &self,
-        request: &Request<B>,
-        max_age: Option<Duration>,
-    ) -> Option<Response<Body>> {
+    pub(super) fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
         if *self == Self::Off || request.method() != Method::OPTIONS {
             return None;
         }
@@ -65,9 +59,6 @@ impl Cors {
         headers.append(VARY, HeaderValue::from_name(ACCESS_CONTROL_REQUEST_HEADERS));
         if let Some(requested) = request.headers().get(ACCESS_CONTROL_REQUEST_HEADERS) {
             headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, requested.clone());
-        }
-        if let Some(max_age) = max_age {
-            headers.insert(ACCESS_CONTROL_MAX_AGE, max_age.as_secs().into());
         }
         Some(response)
     }

@@ -27,8 +27,6 @@ pub struct HttpSettings {
     pub cors: Cors,
     /// The only origins and hosts that are served. `None` serves all.
     pub sites: Option<Sites>,
-    /// How long a browser may cache a preflight response.
-    pub cors_max_age: Option<Duration>,
     /// The name of a cookie that carries the sid in the response to a polling handshake.
     pub cookie: Option<String>,
     /// The official client's files, served below the path.
@@ -55,7 +53,6 @@ impl HttpSettings {
             path: ENGINE_PATH.to_owned(),
             cors: Cors::Off,
             sites: None,
-            cors_max_age: None,
             cookie: None,
             bundle: None,
             compression: Compression::From(limits::COMPRESSION_BYTES_MIN),
@@ -79,7 +76,6 @@ impl HttpSettings {
             path: config.path.clone(),
             cors,
             sites: None,
-            cors_max_age: config.cors_max_age,
             cookie: config.cookie.clone(),
             bundle: bundle.map(ClientBundle::load).transpose()?,
             compression: match config.compression_bytes_min {
@@ -96,7 +92,7 @@ impl HttpSettings {
 
     /// Returns the response to a preflight request, or `None` if CORS is off or this is not one.
     pub(super) fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
-        self.cors.preflight(request, self.cors_max_age)
+        self.cors.preflight(request)
     }
 
     /// Strips the Engine.IO prefix from a request path. Returns `None` if the prefix does not

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ring::digest::{SHA256, digest};
 use serde_json::json;
 
-use super::{Mode, NodeConfig, Permissions, Role};
+use super::{Mode, Permissions, Role, ServeConfig};
 
-impl NodeConfig {
+impl ServeConfig {
     /// Returns the digest of each access setting. A core node admits no clients, but its
     /// revocations must last as long as the other nodes' tokens.
     pub(crate) fn access_digests(&self, policy: &Permissions) -> BTreeMap<String, String> {
@@ -69,7 +69,7 @@ mod tests {
     fn digests_are_equal_in_every_version() {
         let policy = "['/']\n'u:{sub}' = { allow = 'join publish', when.n = 1, events = ['e'] }";
         let policy = Permissions::parse(policy).unwrap();
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         config.jwt.issuers = vec!["b".to_owned(), "a".to_owned()];
         config.jwt.secret_file = Some("any-name".into());
         let expected = json!({

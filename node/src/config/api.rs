@@ -1,60 +1,42 @@
 //! Access to the API port: its tokens, and the endpoints that need none.
 
 use super::error::Invalid;
+use super::keys::ApiSection;
 use super::pairs;
 use super::reader::Reader;
-use super::tokens::ApiTokens;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ApiSection {
-    /// Without tokens, development mode opens the whole API to local callers. Production mode
-    /// opens only the status and the commands, and only on loopback.
-    pub(crate) tokens: Option<ApiTokens>,
-    pub(crate) open: ApiOpen,
-}
 
 impl ApiSection {
-    pub(super) fn read(reader: &mut Reader) -> Self {
-        Self {
-            tokens: reader.optional("api-token-file", ApiTokens::read),
-            open: ApiOpen::read(reader),
+    pub(super) fn reject_locked_endpoints(&self, reader: &mut Reader) {
+        if self.open != ApiOpen::ALL && !reader.is_given("api-token-file") {
+            let problem = "closes endpoints, but there are no API tokens to access them with";
+            let expected = "api-token-file as well".to_owned();
+            reader.reject("api-open", (problem.to_owned(), expected));
         }
     }
 }
 
 /// The API endpoints that need no token. Neither names a customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApiOpen {
+pub(crate) struct ApiOpen {
     /// `/metrics`.
-    pub metrics: bool,
+    pub(crate) metrics: bool,
     /// `/v1/openapi.json` and gRPC reflection, which are identical on all nodes of a version.
-    pub openapi: bool,
+    pub(crate) openapi: bool,
 }
 
 impl ApiOpen {
     /// The default: both endpoints are open.
-    pub const ALL: Self = Self {
+    pub(crate) const ALL: Self = Self {
         metrics: true,
         openapi: true,
     };
     /// Every endpoint requires a token.
-    pub const NONE: Self = Self {
+    pub(crate) const NONE: Self = Self {
         metrics: false,
         openapi: false,
     };
 
-    pub(super) fn read(reader: &mut Reader) -> Self {
-        let open = reader.value("api-open", Self::parse);
-        if open != Self::ALL && reader.origin("api-token-file").is_none() {
-            let problem =
-                "closes endpoints, but there are no API tokens to access them with".to_owned();
-            let expected = "api-token-file as well".to_owned();
-            reader.reject("api-open", (problem, expected));
-        }
-        open
-    }
-
-    fn parse(text: &str) -> Result<Self, Invalid> {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
         let mut open = Self::NONE;
         if text == "none" {
             return Ok(open);

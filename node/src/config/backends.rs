@@ -1,19 +1,17 @@
-//! Backend settings: timeouts, and the fallback for a namespace that has no backend connected.
-
-use std::time::Duration;
+//! The fallback for a namespace that has no backend connected.
 
 use roomcast_types::namespace_pattern::NamespacePattern;
 
 use super::error::Invalid;
+use super::keys::BackendsSection;
 use super::pairs;
-use super::reader::Reader;
 
 const POLICIES_FORM: &str = "NAMESPACE=POLICY pairs separated by commas, for example \
      /chat=wait,/game-*=refuse,/lab=builtin";
 
 /// The fallback for a namespace's clients while no backend serves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Policy {
+pub(crate) enum Policy {
     /// Clients wait for a limited time. After that, a connect is deferred and an event fails with
     /// `unavailable`.
     Wait,
@@ -23,28 +21,7 @@ pub enum Policy {
     Builtin,
 }
 
-/// How this node treats backends, which serve namespaces over a gRPC stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BackendsSection {
-    /// The configured fallbacks, in the order given.
-    pub(crate) policies: Vec<(NamespacePattern, Policy)>,
-    /// How long clients wait for a backend.
-    pub(crate) wait: Duration,
-    /// How long a backend may take for one call.
-    pub(crate) call_timeout: Duration,
-}
-
 impl BackendsSection {
-    pub(crate) fn read(reader: &mut Reader) -> Self {
-        let second = Duration::from_secs(1);
-        let policies = reader.optional("backend-policies", policies);
-        Self {
-            policies: policies.unwrap_or_default(),
-            wait: reader.duration("backend-wait", Duration::ZERO..=300 * second),
-            call_timeout: reader.duration("backend-call-timeout", second..=600 * second),
-        }
-    }
-
     /// Whether `namespace` has a fallback under its own name, and not only through a pattern.
     pub(crate) fn names(&self, namespace: &str) -> bool {
         let mut policies = self.policies.iter();
@@ -63,7 +40,7 @@ impl BackendsSection {
     }
 }
 
-fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Invalid> {
+pub(super) fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Invalid> {
     let mut policies: Vec<(NamespacePattern, Policy)> = Vec::new();
     for (name, value) in pairs::split(text, "a policy", POLICIES_FORM)? {
         let reject = |problem: String| (problem, POLICIES_FORM.to_owned());
@@ -89,6 +66,8 @@ fn policies(text: &str) -> Result<Vec<(NamespacePattern, Policy)>, Invalid> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]

@@ -5,23 +5,24 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::api::ApiOpen;
-use super::cluster::ClusterSection;
-use super::engine::EngineSection;
+use super::engine::wire_options;
 use super::error::{ConfigErrors, Invalid};
-use super::http::HttpSection;
-use super::keys::{KEYS, Section};
-use super::mode::{Mode, mode};
-use super::observing::ObservingSection;
-use super::parse;
-use super::reader::{Reader, creatable_directory};
+use super::key::{Key, Section};
+use super::keys::{
+    ApiSection, ClusterSection, DevKeys, EngineSection, HttpSection, IdentityKeys, KEYS, NodeKeys,
+    ObservingSection, RaftSection, RatesSection,
+};
+use super::mode::Mode;
+use super::reader::Reader;
 use super::sources::Sources;
 use super::warnings::Warning;
 
 /// The default data directory.
-const DATA_DIR: &str = "roomcast-data/dev";
-/// The offset of the peer ports from the load balancer's port.
-const PORT_SPAN: u32 = 2_000;
+pub(crate) const DEV_DATA_DIR: &str = "roomcast-data/dev";
+/// The login server's port follows those of nine nodes.
+pub(super) const NODES_MAX: u64 = 9;
+/// The peer ports begin 2,000 above the load balancer's port.
+pub(super) const PORT_MAX: u64 = u16::MAX as u64 - 2_000 - NODES_MAX;
 
 /// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
 const PASSED: [&str; 6] = [
@@ -34,7 +35,7 @@ const PASSED: [&str; 6] = [
 ];
 
 /// Top-level keys that `dev` reads for its own use.
-const OWN: [&str; 3] = ["mode", "data-dir", "page-dir"];
+const OWN: [&str; 2] = ["mode", "data-dir"];
 
 /// The validated configuration of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,8 +49,8 @@ pub(crate) struct DevSettings {
     pub(crate) bind: IpAddr,
     /// Parent of the nodes' data directories.
     pub(crate) data_dir: PathBuf,
-    /// The directory with the demo page's npm packages.
-    pub(crate) page_dir: Option<PathBuf>,
+    /// The directory with Socket.IO's browser bundles, which the demo page then uses.
+    pub(crate) client_bundle_dir: Option<PathBuf>,
     /// The mode of the nodes. In production mode the demo page logs in to get a token.
     pub(crate) mode: Mode,
     /// The delay before a node that exited is restarted. `None` disables restarts.
@@ -70,57 +71,48 @@ impl DevSettings {
     }
 
     fn read(reader: &mut Reader) -> Self {
-        let node_count = reader.small("nodes", 1..=9);
-        let last_port = u32::from(u16::MAX) - PORT_SPAN - node_count;
-        let port = reader.small("port", 1..=last_port);
-        let data_dir = reader.optional("data-dir", creatable_directory);
+        let keys = DevKeys::read(reader);
         // Read only to report errors here that every node would report.
-        reader.small("groups", 1..=256);
-        let cluster = ClusterSection::read(reader);
-        EngineSection::read(reader, cluster.event_bytes_max);
-        ApiOpen::read(reader);
+        RaftSection::groups(reader);
+        ClusterSection::read(reader);
+        let parser = EngineSection::read(reader).parser;
+        wire_options(reader, parser);
+        RatesSection::read(reader);
+        ApiSection::read(reader).reject_locked_endpoints(reader);
         ObservingSection::read(reader);
         reject_unused(reader);
         Self {
-            node_count: u16::try_from(node_count).expect("the node count is at most 9"),
-            port: u16::try_from(port).expect("the port was checked to be below 65536"),
-            bind: reader.value("bind", bind),
-            data_dir: data_dir.unwrap_or_else(|| PathBuf::from(DATA_DIR)),
-            page_dir: HttpSection::read(reader).page_dir,
-            mode: own_mode(reader),
-            restart: reader.value("restart", restart),
+            node_count: keys.node_count,
+            port: keys.port,
+            bind: keys.bind,
+            data_dir: IdentityKeys::data_dir(reader).unwrap_or_else(|| DEV_DATA_DIR.into()),
+            client_bundle_dir: HttpSection::read(reader).client_bundle_dir,
+            mode: match reader.is_given("mode") {
+                true => NodeKeys::mode(reader),
+                false => Mode::Development,
+            },
+            restart: keys.restart,
             passed: passed(reader),
-            warnings: reader.source_warnings(),
+            warnings: reader.sources.source_warnings.clone(),
         }
-    }
-}
-
-/// Reads `mode`. Unlike `serve`, `dev` defaults to development mode.
-fn own_mode(reader: &mut Reader) -> Mode {
-    match reader.explicit_text("mode") {
-        Some(_) => reader.value("mode", mode),
-        None => Mode::Development,
     }
 }
 
 /// Whether `dev` accepts this key and passes it to its nodes.
 pub(crate) fn is_passed(flag: &str) -> bool {
-    let in_section = |key: &&super::keys::Key| {
-        key.flag == flag && matches!(key.section, Section::Cluster | Section::Engine)
-    };
-    PASSED.contains(&flag) || KEYS.iter().any(|key| in_section(&key))
+    PASSED.contains(&flag) || matches!(Key::known(flag).section, Section::Cluster | Section::Engine)
 }
 
 fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
     let given = KEYS.iter().filter(|key| is_passed(key.flag));
     given
-        .filter_map(|key| Some((key.flag, reader.explicit_text(key.flag)?.to_owned())))
+        .filter_map(|key| Some((key.flag, reader.text(key.flag)?.to_owned())))
         .collect()
 }
 
 /// Rejects the settings that would have no effect, such as a policy file.
 fn reject_unused(reader: &mut Reader) {
-    for flag in reader.explicit_keys(Section::Node) {
+    for flag in reader.given_keys(Section::Node) {
         if !is_passed(flag) && !OWN.contains(&flag) {
             let problem = "does not apply to `roomcast dev`".to_owned();
             let expected = "no value, or `roomcast serve` instead".to_owned();
@@ -129,7 +121,7 @@ fn reject_unused(reader: &mut Reader) {
     }
 }
 
-fn bind(text: &str) -> Result<IpAddr, Invalid> {
+pub(super) fn bind(text: &str) -> Result<IpAddr, Invalid> {
     if text == "localhost" {
         return Ok(Ipv4Addr::LOCALHOST.into());
     }
@@ -139,18 +131,4 @@ fn bind(text: &str) -> Result<IpAddr, Invalid> {
             "an IP address without a port, for example 127.0.0.1, 0.0.0.0 or ::".to_owned(),
         )
     })
-}
-
-fn restart(text: &str) -> Result<Option<Duration>, Invalid> {
-    if text == "off" {
-        return Ok(None);
-    }
-    let hour = Duration::from_secs(3_600);
-    match parse::duration(text).filter(|pause| *pause <= hour) {
-        Some(pause) => Ok(Some(pause)),
-        None => Err((
-            format!("`{text}` is not a valid restart delay"),
-            "off, or 0s to 1h".to_owned(),
-        )),
-    }
 }

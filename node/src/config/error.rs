@@ -3,13 +3,14 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::keys::Key;
+use super::key::Key;
 
 /// Why a value is invalid: the problem, and the expected value.
 pub(crate) type Invalid = (String, String);
 
 /// The source of a value. Later variants take precedence.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Origin {
     /// The key's default.
     Default,
@@ -19,6 +20,8 @@ pub enum Origin {
     Variable(String),
     /// A flag on the command line, without its dashes.
     Flag(&'static str),
+    /// An argument of [`ServeConfig::with`](crate::ServeConfig::with) or its siblings.
+    Application,
 }
 
 impl fmt::Display for Origin {
@@ -28,6 +31,7 @@ impl fmt::Display for Origin {
             Self::File(path) => write!(f, "file {}", path.display()),
             Self::Variable(name) => write!(f, "variable {name}"),
             Self::Flag(name) => write!(f, "flag --{name}"),
+            Self::Application => f.write_str("set by the application"),
         }
     }
 }

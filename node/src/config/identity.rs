@@ -8,21 +8,23 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 
 use super::error::Invalid;
-use super::node_id::node_id;
+use super::keys::IdentityKeys;
+use super::listen::host_port;
 use super::pairs;
-use super::reader::{Reader, creatable_directory, host_port, number};
-use super::role::{self, Role};
+use super::reader::Reader;
+use super::role::Role;
+use super::syntax::{number, within};
 
 const CLUSTER_FORM: &str =
     "ID=HOST:PORT entries separated by commas, for example 1=10.0.0.1:5001,2=10.0.0.2:5001";
 
 /// One entry of `--initial-cluster`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub(crate) struct Member {
     /// The node's ID.
-    pub id: NodeId,
+    pub(crate) id: NodeId,
     /// The `host:port` of the node's peer port.
-    pub address: String,
+    pub(crate) address: String,
 }
 
 /// Parses `--initial-cluster`, and sorts it by ID.
@@ -51,8 +53,36 @@ pub(super) fn initial_cluster(text: &str) -> Result<Vec<Member>, Invalid> {
     Ok(members)
 }
 
+/// Parses `--seeds`.
+pub(super) fn seeds(text: &str) -> Result<Vec<String>, Invalid> {
+    let seeds = pairs::items(text).map(host_port);
+    let seeds = seeds.collect::<Result<Vec<_>, _>>()?;
+    if seeds.is_empty() {
+        let expected = "HOST:PORT entries separated by commas";
+        return Err(("is empty".to_owned(), expected.to_owned()));
+    }
+    Ok(seeds)
+}
+
+/// Parses the path of a directory that exists or can be created.
+pub(super) fn creatable_directory(text: &str) -> Result<PathBuf, Invalid> {
+    let path = PathBuf::from(text);
+    let expected = "a directory, or a path where one can be created".to_owned();
+    if text.is_empty() {
+        return Err(("is empty".to_owned(), expected));
+    }
+    let existing = path.ancestors().find(|ancestor| ancestor.exists());
+    match existing {
+        Some(ancestor) if !ancestor.is_dir() => Err((
+            format!("`{}` is not a directory", ancestor.display()),
+            expected,
+        )),
+        _ => Ok(path),
+    }
+}
+
 /// A node's identity, and how it discovers its cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NodeIdentity {
     /// The node's ID, or 0 if the cluster assigns it.
     pub(crate) node_id: NodeId,
@@ -70,19 +100,27 @@ pub(crate) struct NodeIdentity {
 
 impl NodeIdentity {
     pub(super) fn read(reader: &mut Reader, role: Role, listen_addr: SocketAddr) -> Self {
-        let identity = match role {
-            Role::Gateway => Self::read_gateway(reader, listen_addr),
-            _ if reader.explicit_text("seeds").is_some() => {
-                Self::read_with_seeds(reader, listen_addr)
-            }
-            Role::All | Role::Core => Self::read_static_member(reader),
+        let keys = IdentityKeys::read(reader);
+        let is_listed = role != Role::Gateway && !reader.is_given("seeds");
+        let mut bootstrap_expect = 0;
+        if role == Role::Gateway {
+            check_gateway(reader);
+        } else if is_listed {
+            check_listed_member(reader);
+        } else {
+            bootstrap_expect = check_member_with_seeds(reader, &keys);
+        }
+        let default_address = match is_listed {
+            true => listed_address(reader, keys.node_id, &keys.initial_cluster),
+            false => own_address(reader, listen_addr),
         };
-        match reader.optional("advertise-peer", host_port) {
-            Some(address) => Self {
-                address,
-                ..identity
-            },
-            None => identity,
+        Self {
+            node_id: keys.node_id,
+            data_dir: keys.data_dir.unwrap_or_default(),
+            initial_cluster: keys.initial_cluster,
+            seeds: keys.seeds,
+            bootstrap_expect,
+            address: keys.advertise_peer.unwrap_or(default_address),
         }
     }
 
@@ -90,58 +128,56 @@ impl NodeIdentity {
     pub(crate) fn is_alone(&self) -> bool {
         self.initial_cluster.len() <= 1 && self.seeds.iter().all(|seed| *seed == self.address)
     }
+}
 
-    fn read_static_member(reader: &mut Reader) -> Self {
-        if reader.explicit_text("bootstrap-expect").is_some() {
-            let problem = "has no effect without seeds".to_owned();
-            let expected = "seeds as well, or no bootstrap-expect".to_owned();
-            reader.reject_conflict("bootstrap-expect", &["seeds"], (problem, expected));
-        }
-        let node_id = reader.required("node-id", "1", node_id);
-        let node_id = node_id.unwrap_or_default();
-        let data_dir = reader.required("data-dir", "DIR", creatable_directory);
-        let example = "1=127.0.0.1:5000";
-        let initial_cluster = reader.required("initial-cluster", example, initial_cluster);
-        let initial_cluster = initial_cluster.unwrap_or_default();
-        Self {
-            address: listed_address(reader, node_id, &initial_cluster),
-            node_id,
-            data_dir: data_dir.unwrap_or_default(),
-            initial_cluster,
-            ..Self::default()
+fn check_listed_member(reader: &mut Reader) {
+    if reader.is_given("bootstrap-expect") {
+        let problem = "has no effect without seeds".to_owned();
+        let expected = "seeds as well, or no bootstrap-expect".to_owned();
+        reader.reject_conflict("bootstrap-expect", &[], (problem, expected));
+    }
+    reader.require("node-id", "1");
+    reader.require("data-dir", "DIR");
+    reader.require("initial-cluster", "1=127.0.0.1:5000");
+}
+
+/// Returns how many of the first seeds bootstrap the cluster.
+fn check_member_with_seeds(reader: &mut Reader, keys: &IdentityKeys) -> usize {
+    for flag in ["node-id", "initial-cluster"] {
+        if reader.is_given(flag) {
+            let problem = "conflicts with seeds, with which the cluster assigns the node ID";
+            let expected = "either seeds, or node-id and initial-cluster".to_owned();
+            reader.reject_conflict(flag, &["seeds"], (problem.to_owned(), expected));
         }
     }
+    reader.require("data-dir", "DIR");
+    let most = keys.seeds.len().clamp(1, limits::VOTERS_MAX);
+    let expected = keys.bootstrap_expect.unwrap_or(most);
+    if let Err(invalid) = within(expected, &(1..=most), |count| count.to_string()) {
+        reader.reject_conflict("bootstrap-expect", &["seeds"], invalid);
+    }
+    expected
+}
 
-    /// Reads the settings of a member that discovers its cluster through seeds.
-    fn read_with_seeds(reader: &mut Reader, listen_addr: SocketAddr) -> Self {
-        let seeds = role::seeds(reader);
-        for flag in ["node-id", "initial-cluster"] {
-            if reader.explicit_text(flag).is_some() {
-                let problem =
-                    "conflicts with seeds, with which the cluster assigns the node ID".to_owned();
-                let expected = "either seeds, or node-id and initial-cluster".to_owned();
-                reader.reject_conflict(flag, &["seeds"], (problem, expected));
-            }
-        }
-        let most = u64::try_from(seeds.len().clamp(1, limits::VOTERS_MAX)).unwrap_or(1);
-        let expected = reader.optional("bootstrap-expect", |text| number(text, &(1..=most)));
-        let data_dir = reader.required("data-dir", "DIR", creatable_directory);
-        Self {
-            bootstrap_expect: expected.unwrap_or(most) as usize,
-            data_dir: data_dir.unwrap_or_default(),
-            address: role::own_address(reader, listen_addr),
-            seeds,
-            ..Self::default()
+fn check_gateway(reader: &mut Reader) {
+    for flag in ["node-id", "data-dir", "initial-cluster"] {
+        if reader.is_given(flag) {
+            let problem = "does not apply to a gateway".to_owned();
+            let expected = "this setting unset, or --role all".to_owned();
+            reader.reject_conflict(flag, &[], (problem, expected));
         }
     }
+    reader.require("seeds", "10.0.0.1:5000,10.0.0.2:5000");
+}
 
-    fn read_gateway(reader: &mut Reader, listen_addr: SocketAddr) -> Self {
-        Self {
-            seeds: role::gateway_seeds(reader),
-            address: role::own_address(reader, listen_addr),
-            ..Self::default()
-        }
+/// The default advertised address of a node without `initial-cluster`: its listen address.
+fn own_address(reader: &mut Reader, listen_addr: SocketAddr) -> String {
+    if listen_addr.ip().is_unspecified() && !reader.is_given("advertise-peer") {
+        let problem = format!("`{listen_addr}` is not an address that other nodes can connect to");
+        let expected = "a specific IP address of this machine, or advertise-peer as well";
+        reader.reject_conflict("peer-addr", &[], (problem, expected.to_owned()));
     }
+    listen_addr.to_string()
 }
 
 /// This node's address in `initial-cluster`.

@@ -4,6 +4,7 @@ use http::Uri;
 use roomcast_platform::https::is_http;
 
 use super::error::Invalid;
+use super::keys::JwtKeys;
 use super::pairs;
 use super::reader::Reader;
 use crate::auth::tokens::{JwksUrl, is_safe_source};
@@ -15,13 +16,12 @@ const JWKS_FORM: &str = "the URL of the key set if jwt-issuers has one issuer, o
     pairs separated by commas";
 
 /// Reads the issuers and their key set URLs, which are validated together.
-pub(super) fn read(reader: &mut Reader) -> (Vec<String>, Vec<JwksUrl>) {
-    let listed = reader.explicit_text("jwt-issuers");
-    let listed = listed.unwrap_or_default().to_owned();
-    let listed: Vec<&str> = pairs::items(&listed).collect();
-    let urls = reader.optional("jwt-jwks-urls", |text| jwks_urls(text, &listed));
+pub(super) fn read(reader: &mut Reader, keys: &JwtKeys) -> (Vec<String>, Vec<JwksUrl>) {
+    let (listed, urls) = (keys.issuers.as_deref(), keys.jwks_urls.as_deref());
+    let names: Vec<&str> = pairs::items(listed.unwrap_or_default()).collect();
+    let urls = reader.accept("jwt-jwks-urls", urls.map(|text| jwks_urls(text, &names)));
     let urls = urls.unwrap_or_default();
-    let issuers = reader.optional("jwt-issuers", |text| issuers(text, &urls));
+    let issuers = reader.accept("jwt-issuers", listed.map(|text| issuers(text, &urls)));
     (issuers.unwrap_or_default(), urls)
 }
 

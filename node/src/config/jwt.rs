@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::error::Invalid;
-use super::http::cookie;
+use super::keys::JwtKeys;
 use super::reader::Reader;
-use super::{issuers, pairs, parse};
+use super::{issuers, pairs};
 use crate::auth::jwt::Expected;
 use crate::auth::tokens::{
     IdentityPrefixes, JwtSettings, TokenCookie, check_key_file, jwt_signing_secret,
 };
 
 /// A revocation must outlast every token, and the log stores it for at most 366 days.
-const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
+pub(super) const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The settings that name the keys of client tokens.
 pub(super) const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
 pub(super) const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the \
@@ -22,24 +22,20 @@ pub(super) const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=
     azp=https://app.acme.example";
 
 impl JwtSettings {
-    pub(crate) fn read(reader: &mut Reader) -> Self {
-        let secret_file =
-            |path: &str| jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path));
-        let key_file = |path: &str| check_key_file(Path::new(path)).map(|()| PathBuf::from(path));
-        let name = reader.optional("jwt-cookie", cookie);
-        let (issuers, jwks_urls) = issuers::read(reader);
+    pub(super) fn read(reader: &mut Reader) -> Self {
+        let keys = JwtKeys::read(reader);
+        let (issuers, jwks_urls) = issuers::read(reader, &keys);
+        let prefixes = keys.identity_prefixes.as_deref();
         let config = Self {
-            identity_prefixes: identity_prefixes(reader, &issuers),
+            identity_prefixes: identity_prefixes(reader, prefixes, &issuers),
             issuers,
             jwks_urls,
-            identity_claim: reader.value("jwt-identity-claim", identity_claim),
-            audience: reader
-                .optional("jwt-audience", audience)
-                .unwrap_or_default(),
-            secret_file: reader.optional("jwt-secret-file", secret_file),
-            key_file: reader.optional("jwt-key-file", key_file),
-            cookie: name.map(|name| TokenCookie { name }),
-            lifetime_max: reader.value("jwt-lifetime-max", lifetime_max),
+            identity_claim: keys.identity_claim,
+            audience: keys.audience,
+            secret_file: keys.secret_file,
+            key_file: keys.key_file,
+            cookie: keys.cookie.map(|name| TokenCookie { name }),
+            lifetime_max: keys.lifetime_max,
         };
         config.reject_incomplete(reader);
         config
@@ -63,7 +59,15 @@ impl JwtSettings {
     }
 }
 
-fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
+pub(super) fn secret_file(path: &str) -> Result<PathBuf, Invalid> {
+    jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path))
+}
+
+pub(super) fn key_file(path: &str) -> Result<PathBuf, Invalid> {
+    check_key_file(Path::new(path)).map(|()| PathBuf::from(path))
+}
+
+pub(super) fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
     let items: Vec<_> = pairs::items(text).map(expected).collect();
     let is_whole = |item: &Expected| !item.claim.is_empty() && !item.value.is_empty();
     match !items.is_empty() && items.iter().all(is_whole) {
@@ -107,7 +111,11 @@ pub(crate) fn identity_claim(text: &str) -> Result<String, Invalid> {
 }
 
 /// Two issuers can give one name to different users, so each of several issuers needs a prefix.
-fn identity_prefixes(reader: &mut Reader, issuers: &[String]) -> IdentityPrefixes {
+fn identity_prefixes(
+    reader: &mut Reader,
+    text: Option<&str>,
+    issuers: &[String],
+) -> IdentityPrefixes {
     const KEY: &str = "jwt-identity-prefixes";
     const FORM: &str = "ISSUER=PREFIX for each issuer; a prefix may be empty, and issuers with \
         equal prefixes share their users";
@@ -123,7 +131,7 @@ fn identity_prefixes(reader: &mut Reader, issuers: &[String]) -> IdentityPrefixe
         }
         Ok(all)
     };
-    let all = reader.optional(KEY, parse).unwrap_or_default();
+    let all = reader.accept(KEY, text.map(parse)).unwrap_or_default();
     let lacking = issuers.iter().find(|issuer| !all.contains_key(*issuer));
     if let Some(issuer) = lacking.filter(|_| issuers.len() > 1) {
         let problem = format!(
@@ -136,14 +144,6 @@ fn identity_prefixes(reader: &mut Reader, issuers: &[String]) -> IdentityPrefixe
         );
     }
     IdentityPrefixes(all)
-}
-
-fn lifetime_max(text: &str) -> Result<Duration, Invalid> {
-    let time = parse::duration(text).filter(|time| time.as_secs() > 0 && *time <= LIFETIME_MAX);
-    time.ok_or_else(|| {
-        let expected = "a duration from 1s to 365d, for example 24h".to_owned();
-        (format!("`{text}` is not a valid duration"), expected)
-    })
 }
 
 #[cfg(test)]

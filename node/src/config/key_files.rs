@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use roomcast_platform::files::{pem, read_limited};
 
-use super::NodeConfig;
+use super::ServeConfig;
 use super::warnings::Warning;
 use crate::auth::tokens::jwt_public_keys;
 
@@ -24,7 +24,7 @@ type FindMistakes = fn(&'static str, &Path) -> Option<Vec<Warning>>;
 pub(crate) struct KeyFiles(Vec<(&'static str, PathBuf, FindMistakes)>);
 
 impl KeyFiles {
-    pub(crate) fn of(NodeConfig { jwt, tls, .. }: &NodeConfig) -> Self {
+    pub(crate) fn of(ServeConfig { jwt, tls, .. }: &ServeConfig) -> Self {
         let mut all = Vec::new();
         let mut add = |flag, path: Option<&PathBuf>, find: FindMistakes| {
             all.extend(path.map(|path| (flag, path.clone(), find)));

@@ -1,14 +1,12 @@
 //! Rejects settings that are valid one by one, but that open access or lose events by mistake.
-//!
-//! The search reads the typed configuration, so it also covers values that an application has set.
 
 use roomcast_platform::https::redacted;
 use roomcast_types::units::show_bytes;
 
-use super::error::{ConfigError, ConfigErrors, Invalid};
+use super::error::Invalid;
 use super::jwt::{AUDIENCE_FORM, SOURCES};
-use super::reader::{Reader, known};
-use super::{Mode, NodeConfig, Policy};
+use super::reader::Reader;
+use super::{Mode, Policy, ServeConfig};
 use crate::auth::policy::has_placeholder;
 use crate::auth::tokens::is_safe_source;
 
@@ -34,26 +32,11 @@ impl Mistake {
     }
 }
 
-impl NodeConfig {
+impl ServeConfig {
     /// Records an error for each mistake.
     pub(super) fn reject_mistakes(&self, reader: &mut Reader) {
         for mistake in self.mistakes() {
             reader.reject_conflict(mistake.flag, mistake.others, mistake.invalid);
-        }
-    }
-
-    /// Checks a configuration that an application may have changed since it was read.
-    pub(crate) fn check_mistakes(&self) -> Result<(), ConfigErrors> {
-        let error = |Mistake { flag, invalid, .. }| ConfigError {
-            key: known(flag).path(),
-            origin: None,
-            wrong: invalid.0,
-            right: invalid.1,
-        };
-        let errors: Vec<_> = self.mistakes().map(error).collect();
-        match errors.is_empty() {
-            true => Ok(()),
-            false => Err(ConfigErrors(errors)),
         }
     }
 

@@ -1,37 +1,36 @@
-//! The configuration of `roomcast serve`, and the rules that span several keys.
+//! [`ServeConfig`]: the configuration of a node, and the rules that span several keys.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use roomcast_engine::wire::WireOptions;
 use roomcast_types::limits;
 
-use super::api::ApiSection;
-use super::backends::BackendsSection;
-use super::cluster::ClusterSection;
-use super::engine::EngineSection;
+use super::engine::wire_options;
 use super::error::{ConfigErrors, Invalid};
-use super::http::{HttpSection, wire_options};
 use super::identity::NodeIdentity;
-use super::keys::Section;
-use super::listen::ListenSection;
-use super::mode::{Mode, mode};
-use super::observing::ObservingSection;
+use super::key::Section;
+use super::keys::{
+    ApiSection, BackendsSection, ClusterSection, EngineSection, HttpSection, ListenSection,
+    NodeKeys, ObservingSection, RaftSection, RatesSection, WebhooksSection,
+};
+use super::mode::Mode;
 use super::proxies::TrustedProxies;
-use super::raft::RaftSection;
-use super::rates::RatesSection;
-use super::reader::{Reader, bytes, duration};
-use super::role::{self, Role};
+use super::reader::Reader;
+use super::role::Role;
 use super::sources::Sources;
 use super::tls::TlsSection;
-use super::warnings::Warning;
-use super::webhooks::WebhooksSection;
 use crate::auth::policy::Permissions;
 use crate::auth::tokens::JwtSettings;
 
-/// The validated configuration of one node, with a section per subject.
+/// The validated configuration of one node.
+///
+/// [`serve_config`](crate::serve_config) reads it from flags, variables and a file. Code gives a
+/// setting by the name and the syntax that `docs/reference/configuration.md` lists, without a
+/// section: `retention` and `1h`, for example.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NodeConfig {
+pub struct ServeConfig {
     pub(crate) mode: Mode,
     pub(crate) role: Role,
     /// The availability zone, which is shown in the status.
@@ -59,13 +58,76 @@ pub(crate) struct NodeConfig {
     pub(crate) backends: BackendsSection,
     pub(crate) webhooks: WebhooksSection,
     pub(crate) observing: ObservingSection,
-    /// The warnings about unknown variables.
-    pub(crate) source_warnings: Vec<Warning>,
+    /// The texts that were read. [`Self::with`] reads them again.
+    pub(super) sources: Sources,
     /// The data directory, if it was missing and the configuration file is in another directory.
     pub(crate) new_data_dir: Option<PathBuf>,
 }
 
-impl NodeConfig {
+impl ServeConfig {
+    /// Configures a single-node cluster for tests and first steps. It uses free loopback ports,
+    /// development mode, and the default of every other setting.
+    #[must_use]
+    pub fn single_node(data_dir: impl Into<PathBuf>) -> Self {
+        let free = "127.0.0.1:0";
+        let config = Self::from_settings([
+            ("node_id", "1"),
+            ("data_dir", "."),
+            ("client_addr", free),
+            ("api_addr", free),
+            ("peer_addr", free),
+            // A placeholder for the port that the system will choose.
+            ("initial_cluster", "1=127.0.0.1:1"),
+            ("mode", "development"),
+        ]);
+        let mut config = config.expect("these settings and the defaults are valid");
+        config.identity.data_dir = data_dir.into();
+        config
+    }
+
+    /// Configures a node with these settings alone. It reads no flag and no variable.
+    ///
+    /// # Errors
+    /// Returns all configuration errors at once.
+    pub fn from_settings<'a>(
+        settings: impl IntoIterator<Item = (&'a str, impl Display)>,
+    ) -> Result<Self, ConfigErrors> {
+        Self::check_with(Sources::default(), settings)
+    }
+
+    /// Replaces some settings, and validates the whole configuration again. Give settings that
+    /// depend on each other in one call.
+    ///
+    /// ```
+    /// let config = roomcast::ServeConfig::single_node("chat-data")
+    ///     .with([("client_addr", "127.0.0.1:3000"), ("retention", "1h")])?;
+    /// # Ok::<(), roomcast::config::ConfigErrors>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns all configuration errors at once.
+    pub fn with<'a>(
+        self,
+        settings: impl IntoIterator<Item = (&'a str, impl Display)>,
+    ) -> Result<Self, ConfigErrors> {
+        let mut new = Self::check_with(self.sources.clone(), settings)?;
+        // The path of `single_node` need not be text.
+        if new.sources.get("data-dir") == self.sources.get("data-dir") {
+            new.identity.data_dir = self.identity.data_dir;
+        }
+        Ok(new)
+    }
+
+    fn check_with<'a>(
+        mut sources: Sources,
+        settings: impl IntoIterator<Item = (&'a str, impl Display)>,
+    ) -> Result<Self, ConfigErrors> {
+        for (name, value) in settings {
+            sources.set(name, value.to_string());
+        }
+        Self::check(sources)
+    }
+
     /// Validates the configuration without opening any port or data directory.
     ///
     /// # Errors
@@ -74,79 +136,64 @@ impl NodeConfig {
         Reader::check(sources, Self::read)
     }
 
-    /// Whether the message size limit follows the cluster's current `event-bytes-max`. It does
-    /// unless `max-payload` was set to another value.
-    pub(crate) fn messages_follow_events(&self) -> bool {
-        let event_bytes_max = self.cluster.event_bytes_max as usize;
-        self.engine.max_payload == event_bytes_max + limits::MESSAGE_FRAMING_BYTES
-    }
-
     /// Whether `new` changes anything other than cluster settings, which need no restart.
     pub(crate) fn needs_restart_for(&self, new: &Self) -> bool {
         let mut present = Self {
             cluster: new.cluster.clone(),
             cluster_given: new.cluster_given.clone(),
-            source_warnings: new.source_warnings.clone(),
+            sources: new.sources.clone(),
             new_data_dir: new.new_data_dir.clone(),
             ..self.clone()
         };
-        if self.messages_follow_events() && new.messages_follow_events() {
-            present.engine.max_payload = new.engine.max_payload;
-        }
-        // These files are reloaded automatically.
+        // This file is reloaded automatically.
         let file = |config: &Self| config.api.tokens.as_ref()?.file().map(str::to_owned);
         if file(self) == file(new) && file(self).is_some() {
             present.api.tokens.clone_from(&new.api.tokens);
-        }
-        if self.webhooks.secret_file == new.webhooks.secret_file {
-            present.webhooks.secrets.clone_from(&new.webhooks.secrets);
         }
         present != *new
     }
 
     /// The default of every setting. The node is a gateway, which needs no directory.
+    #[cfg(test)]
     pub(crate) fn defaults() -> Self {
-        let flags = [("role", "gateway"), ("seeds", "127.0.0.1:5000")];
-        let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
-        Self::check(Sources::collect(&flags, &|_| None)).expect("the defaults are valid")
+        Self::from_settings([("role", "gateway"), ("seeds", "127.0.0.1:5000")]).unwrap()
     }
 
     fn read(reader: &mut Reader) -> Self {
-        let role = reader.value("role", role::role);
-        let mode = reader.value("mode", mode);
+        let node = NodeKeys::read(reader);
+        let (policy_file, permissions) = node.policy.unzip();
         let listen = ListenSection::read(reader);
-        let cluster = ClusterSection::read(reader);
-        let engine = EngineSection::read(reader, cluster.event_bytes_max);
-        let http = HttpSection::read(reader);
-        let (policy_file, permissions) = reader.optional("policy-file", policy_file).unzip();
+        let engine = EngineSection::read(reader);
         let mut config = Self {
-            mode,
-            role,
-            zone: reader.optional("zone", zone),
-            memory_limit: reader.optional("memory-limit", memory_limit),
-            backup_max_age: reader.optional("backup-max-age", backup_max_age),
+            mode: node.mode,
+            role: node.role,
+            zone: node.zone,
+            memory_limit: node.memory_limit,
+            backup_max_age: node.backup_max_age,
             policy_file,
-            identity: NodeIdentity::read(reader, role, listen.peer),
+            identity: NodeIdentity::read(reader, node.role, listen.peer),
             listen,
             raft: RaftSection::read(reader),
-            cluster,
-            cluster_given: reader.explicit_keys(Section::Cluster),
+            cluster: ClusterSection::read(reader),
+            cluster_given: reader.given_keys(Section::Cluster),
             wire: wire_options(reader, engine.parser),
             engine,
             jwt: JwtSettings::read(reader),
-            http,
+            http: HttpSection::read(reader),
             trusted_proxies: TrustedProxies::read(reader),
-            rates: RatesSection::read(reader, mode),
+            rates: RatesSection::read(reader),
             tls: TlsSection::read(reader),
             api: ApiSection::read(reader),
             backends: BackendsSection::read(reader),
-            webhooks: WebhooksSection::read(reader, mode),
+            webhooks: WebhooksSection::read(reader),
             observing: ObservingSection::read(reader),
-            source_warnings: reader.source_warnings(),
-            new_data_dir: reader.new_data_dir_in_working_directory(),
+            sources: reader.sources.clone(),
+            new_data_dir: reader.sources.new_data_dir_in_working_directory(),
         };
         config.extend_default_lease();
         config.listen.reject_equal_ports(reader);
+        config.api.reject_locked_endpoints(reader);
+        config.webhooks.reject_unsigned(reader, config.mode);
         if let Some(permissions) = &permissions
             && let Err(invalid) = config.check_policy(permissions)
         {
@@ -154,11 +201,6 @@ impl NodeConfig {
             reader.reject_conflict("policy-file", &others, invalid);
         }
         config.reject_mistakes(reader);
-        if config.http.page_dir.is_some() && mode != Mode::Development {
-            let problem = "is only allowed in development mode".to_owned();
-            let expected = "page-dir unset, or --mode development".to_owned();
-            reader.reject_conflict("page-dir", &["mode"], (problem, expected));
-        }
         config
     }
 
@@ -193,7 +235,7 @@ impl NodeConfig {
 }
 
 /// Reads the policy file only to validate it. The node reads it again when it starts.
-fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
+pub(super) fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
     let path = PathBuf::from(text);
     match Permissions::read(&path) {
         Ok(permissions) => Ok((path, permissions)),
@@ -205,16 +247,7 @@ fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
     }
 }
 
-fn backup_max_age(text: &str) -> Result<Duration, Invalid> {
-    let year = Duration::from_secs(366 * 24 * 60 * 60);
-    duration(text, &(Duration::from_secs(1)..=year))
-}
-
-fn memory_limit(text: &str) -> Result<u64, Invalid> {
-    bytes(text, &(limits::MEMORY_LIMIT_MIN..=1 << 50))
-}
-
-fn zone(text: &str) -> Result<String, Invalid> {
+pub(super) fn zone(text: &str) -> Result<String, Invalid> {
     let fits = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
     if (1..=63).contains(&text.len()) && text.bytes().all(fits) {
         return Ok(text.to_owned());

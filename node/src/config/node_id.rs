@@ -4,7 +4,7 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 
 use super::error::Invalid;
-use super::reader::number;
+use super::syntax::number;
 
 /// Node IDs start at 1 and pod ordinals at 0, so `chat-0` is node 1.
 pub(super) fn node_id(text: &str) -> Result<NodeId, Invalid> {

@@ -7,18 +7,7 @@ use roomcast_platform::https::{is_http, redacted};
 use roomcast_types::limits;
 
 use super::error::Invalid;
-use super::reader::Reader;
-
-/// Settings for traces and the Socket.IO Admin UI.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct ObservingSection {
-    /// The collector that receives event traces, by OTLP over HTTP.
-    pub(crate) trace_endpoint: Option<Uri>,
-    /// The sampling rate: one event in this many is traced.
-    pub(crate) trace_one_in: u32,
-    /// The namespace to which Socket.IO's Admin UI connects.
-    pub(crate) admin_ui: Option<String>,
-}
+use super::keys::ObservingSection;
 
 /// Hides the credentials in the collector's URL.
 impl fmt::Debug for ObservingSection {
@@ -34,17 +23,7 @@ impl fmt::Debug for ObservingSection {
     }
 }
 
-impl ObservingSection {
-    pub(super) fn read(reader: &mut Reader) -> Self {
-        Self {
-            trace_endpoint: reader.optional("trace-endpoint", endpoint),
-            trace_one_in: reader.small("trace-one-in", 1..=1_000_000_000),
-            admin_ui: reader.optional("admin-ui", namespace),
-        }
-    }
-}
-
-fn endpoint(text: &str) -> Result<Uri, Invalid> {
+pub(super) fn endpoint(text: &str) -> Result<Uri, Invalid> {
     let url = text
         .parse::<Uri>()
         .ok()
@@ -55,7 +34,7 @@ fn endpoint(text: &str) -> Result<Uri, Invalid> {
     })
 }
 
-fn namespace(text: &str) -> Result<String, Invalid> {
+pub(super) fn namespace(text: &str) -> Result<String, Invalid> {
     let fits = text.len() <= limits::NAMESPACE_NAME_BYTES_MAX;
     match text.starts_with('/') && text.len() > 1 && fits {
         true => Ok(text.to_owned()),

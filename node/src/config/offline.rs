@@ -4,8 +4,9 @@
 use std::path::PathBuf;
 
 use super::error::ConfigErrors;
-use super::identity::{Member, NodeIdentity, initial_cluster};
-use super::reader::{Reader, creatable_directory, host_port};
+use super::identity::{Member, NodeIdentity};
+use super::keys::{IdentityKeys, ListenSection};
+use super::reader::Reader;
 use super::role::Role;
 use super::sources::Sources;
 
@@ -27,7 +28,7 @@ impl NodeIdentity {
     /// Returns all configuration errors at once.
     pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
-            let listen_addr = reader.listen("peer-addr");
+            let listen_addr = ListenSection::peer(reader);
             Self::read(reader, Role::All, listen_addr)
         })
     }
@@ -40,15 +41,15 @@ impl RecoverSettings {
     /// Returns all configuration errors at once.
     pub(crate) fn check(sources: Sources) -> Result<Self, ConfigErrors> {
         Reader::check(sources, |reader| {
-            let is_given = reader.explicit_text("peer-addr").is_some();
-            let listen_addr = is_given.then(|| reader.listen("peer-addr"));
+            let is_given = reader.is_given("peer-addr");
+            let listen_addr = is_given.then(|| ListenSection::peer(reader));
             let listen_addr = listen_addr.filter(|address| !address.ip().is_unspecified());
-            let advertised = reader.optional("advertise-peer", host_port);
+            let advertised = IdentityKeys::advertise_peer(reader);
+            let members = IdentityKeys::initial_cluster(reader);
+            reader.require("data-dir", "DIR");
             Self {
-                data_dir: reader
-                    .required("data-dir", "DIR", creatable_directory)
-                    .unwrap_or_default(),
-                initial_cluster: reader.optional("initial-cluster", initial_cluster),
+                data_dir: IdentityKeys::data_dir(reader).unwrap_or_default(),
+                initial_cluster: (!members.is_empty()).then_some(members),
                 address: advertised.or_else(|| listen_addr.map(|address| address.to_string())),
             }
         })

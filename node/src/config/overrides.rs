@@ -11,7 +11,7 @@ use roomcast_types::limits;
 use super::error::Invalid;
 use super::pairs;
 use super::parse;
-use super::reader::within;
+use super::syntax::within;
 
 /// The allowed range of a retention time.
 pub(super) const RETENTION: RangeInclusive<Duration> =

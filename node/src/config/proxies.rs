@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::error::Invalid;
+use super::keys::ProxyKeys;
 use super::pairs;
 use super::reader::Reader;
 
@@ -36,24 +37,27 @@ struct Network {
     bits: u32,
 }
 
+impl ForwardedHeader {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
+        match &*text.to_ascii_lowercase() {
+            "auto" => Ok(Self::Auto),
+            "x-forwarded-for" => Ok(Self::XForwardedFor),
+            "forwarded" => Ok(Self::Forwarded),
+            "none" => Ok(Self::None),
+            _ => Err((
+                format!("`{text}` is not a valid value"),
+                "x-forwarded-for, forwarded, none or auto".to_owned(),
+            )),
+        }
+    }
+}
+
 impl TrustedProxies {
     pub(super) fn read(reader: &mut Reader) -> Self {
-        let proxies = reader.optional("trusted-proxies", Self::parse);
-        let header = reader.value("forwarded-header", |text| {
-            match &*text.to_ascii_lowercase() {
-                "auto" => Ok(ForwardedHeader::Auto),
-                "x-forwarded-for" => Ok(ForwardedHeader::XForwardedFor),
-                "forwarded" => Ok(ForwardedHeader::Forwarded),
-                "none" => Ok(ForwardedHeader::None),
-                _ => Err((
-                    format!("`{text}` is not a valid value"),
-                    "x-forwarded-for, forwarded, none or auto".to_owned(),
-                )),
-            }
-        });
+        let keys = ProxyKeys::read(reader);
         Self {
-            header,
-            ..proxies.unwrap_or_default()
+            header: keys.header,
+            ..keys.proxies
         }
     }
 

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use http::Request;
 use http::header::{HOST, ORIGIN};
 
-use super::{CorsOrigins, Mode, NodeConfig};
+use super::{CorsOrigins, Mode, ServeConfig};
 
 /// The origins and hosts that a node in development mode serves, in addition to loopback.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct Sites {
     hosts: Vec<String>,
 }
 
-impl NodeConfig {
+impl ServeConfig {
     /// Returns the sites to which the node is restricted, or `None` if it serves all.
     pub(crate) fn sites(&self) -> Option<Sites> {
         let origins = match (self.mode, &self.http.cors_origins) {
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn development_mode_serves_only_loopback_and_what_is_listed() {
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         assert_eq!(config.sites(), None, "production");
         config.mode = Mode::Development;
         config.listen.api = "192.0.2.4:4000".parse().unwrap();

@@ -1,5 +1,5 @@
 //! Collects the text of every key, without interpreting it. Flags override variables, variables
-//! override the TOML file, and the file overrides defaults.
+//! override the TOML file, and an application's values override all.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,20 +9,19 @@ use roomcast_platform::files::text;
 use toml::{Table, Value};
 
 use super::error::{ConfigError, Invalid, Origin};
-use super::keys::{FILE_KEY, KEYS, Key, Section};
-use super::paths::{self, Found};
+use super::key::{FILE_KEY, Key, Section};
+use super::keys::KEYS;
+use super::removed::{self, REMOVED};
 use super::warnings::Warning;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
-pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
 /// The text of a key, and its source.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct RawValue {
     pub(crate) text: String,
     pub(crate) origin: Origin,
-    /// For a relative path in the file that exists nowhere: the second place that was tried.
-    pub(crate) also_missing: Option<PathBuf>,
 }
 
 /// Omits the text, which can be a secret.
@@ -32,9 +31,9 @@ impl std::fmt::Debug for RawValue {
     }
 }
 
-/// The text of every key that is set or has a default, and the errors found so far.
-#[derive(Debug, Default)]
-pub struct Sources {
+/// The text of every key that is set, and the errors found so far.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Sources {
     /// By flag name.
     given: BTreeMap<&'static str, RawValue>,
     /// Errors found while collecting.
@@ -47,14 +46,8 @@ pub struct Sources {
 
 impl Sources {
     /// Collects all keys. `flags` holds the name and text of each flag on the command line.
-    #[must_use]
-    pub fn collect(flags: &[(&'static str, String)], lookup: Lookup<'_>) -> Self {
+    pub(crate) fn collect(flags: &[(&'static str, String)], lookup: Lookup<'_>) -> Self {
         let mut sources = Self::default();
-        for key in KEYS {
-            if let Some(text) = key.default {
-                sources.insert(key, text.to_owned(), Origin::Default);
-            }
-        }
         let file = flag(flags, &FILE_KEY)
             .map(|text| (PathBuf::from(text), Origin::Flag(FILE_KEY.flag)))
             .or_else(|| {
@@ -65,42 +58,28 @@ impl Sources {
         if let Some((path, origin)) = file {
             sources.read_file(&path, origin);
         }
-        for key in KEYS {
+        for key in KEYS.iter() {
             sources.read_variable(key, lookup);
             if let Some(text) = flag(flags, key) {
                 sources.insert(key, text.to_owned(), Origin::Flag(key.flag));
             }
         }
-        // Operators create, move and empty a data directory, so its place must not depend on what
-        // exists.
-        KEYS.iter()
-            .filter(|key| key.is_path() && key.flag != "data-dir")
-            .for_each(|key| sources.resolve_path(key));
+        for (name, _) in REMOVED {
+            let variable = format!("ROOMCAST_{}", name.to_uppercase());
+            if lookup(&variable).is_some_and(|text| !text.is_empty()) {
+                let error = removed::error(name, &Origin::Variable(variable));
+                sources.errors.extend(error);
+            }
+        }
         sources
     }
 
-    /// Replaces a relative path from the file if it exists only in the file's directory.
-    fn resolve_path(&mut self, key: &Key) {
-        let Some(value) = self.given.get_mut(key.flag) else {
-            return;
-        };
-        let Origin::File(file) = &value.origin else {
-            return;
-        };
-        match paths::find(Path::new(&value.text), file) {
-            Found::AsWritten => {}
-            Found::Shadowing(path) => self.errors.push(ConfigError {
-                key: key.path(),
-                origin: Some(value.origin.clone()),
-                wrong: format!(
-                    "is ambiguous: it names `{}` in the working directory, and `{}`",
-                    value.text,
-                    path.display()
-                ),
-                right: "an absolute path, or only one of the two".to_owned(),
-            }),
-            Found::BesideFile(path) => value.text = path.to_string_lossy().into_owned(),
-            Found::Nowhere(path) => value.also_missing = Some(path),
+    /// Sets a key for an application, which names it like the file key or like the flag.
+    pub(super) fn set(&mut self, name: &str, text: String) {
+        let name = name.replace('-', "_");
+        match KEYS.iter().find(|key| key.name() == name) {
+            Some(key) => self.insert(key, text, Origin::Application),
+            None => self.reject_unknown(Section::Node, &name, Origin::Application),
         }
     }
 
@@ -111,10 +90,10 @@ impl Sources {
         let Origin::File(file) = &value.origin else {
             return None;
         };
-        match paths::find(Path::new(&value.text), file) {
-            Found::AsWritten | Found::Shadowing(_) => None,
-            Found::BesideFile(_) | Found::Nowhere(_) => std::path::absolute(&value.text).ok(),
-        }
+        let path = Path::new(&value.text);
+        let absolute = std::path::absolute(path).ok()?;
+        let beside = std::path::absolute(beside(file, path)).ok()?;
+        (absolute != beside && !path.exists()).then_some(absolute)
     }
 
     /// The text and source of a key.
@@ -122,31 +101,8 @@ impl Sources {
         self.given.get(flag)
     }
 
-    /// The keys of a section that were set explicitly.
-    pub(crate) fn explicit_keys(&self, section: Section) -> Vec<&'static str> {
-        let in_section = KEYS.iter().filter(|key| key.section == section);
-        in_section
-            .filter(|key| {
-                self.given
-                    .get(key.flag)
-                    .is_some_and(|g| g.origin != Origin::Default)
-            })
-            .map(|key| key.flag)
-            .collect()
-    }
-
-    /// Makes a key fall back to its default.
-    pub(super) fn unset(&mut self, flag: &str) {
-        self.given.remove(flag);
-    }
-
     fn insert(&mut self, key: &Key, text: String, origin: Origin) {
-        let value = RawValue {
-            text,
-            origin,
-            also_missing: None,
-        };
-        self.given.insert(key.flag, value);
+        self.given.insert(key.flag, RawValue { text, origin });
     }
 
     /// An empty variable counts as unset, because Helm charts and shells create them by accident.
@@ -224,33 +180,44 @@ impl Sources {
 
     fn read_value(&mut self, path: &Path, section: Section, name: &str, value: &Value) {
         let origin = Origin::File(path.to_owned());
-        let known = KEYS
-            .iter()
-            .find(|key| key.section == section && key.name() == name);
-        let (key, problem, expected) = match known {
-            Some(key) => match text_for(key, value) {
-                Ok(text) => return self.insert(key, text, origin),
-                Err((problem, expected)) => (key.path(), problem, expected),
-            },
-            None => {
-                let full = match section.table() {
-                    "" => name.to_owned(),
-                    table => format!("{table}.{name}"),
-                };
-                (
-                    full,
-                    "is not a known setting".to_owned(),
-                    suggestion(section, name),
-                )
-            }
+        let mut in_section = KEYS.iter().filter(|key| key.section == section);
+        let Some(key) = in_section.find(|key| key.name() == name) else {
+            return self.reject_unknown(section, name, origin);
         };
-        self.errors.push(ConfigError {
-            key,
-            origin: Some(origin),
-            wrong: problem,
-            right: expected,
-        });
+        match text_for(key, value) {
+            // A node must not lose sight of its data because its configuration file has moved.
+            Ok(text) if key.is_path() && key.flag != "data-dir" && !text.is_empty() => {
+                let text = beside(path, Path::new(&text)).display().to_string();
+                self.insert(key, text, origin);
+            }
+            Ok(text) => self.insert(key, text, origin),
+            Err((problem, expected)) => self.errors.push(ConfigError {
+                key: key.path(),
+                origin: Some(origin),
+                wrong: problem,
+                right: expected,
+            }),
+        }
     }
+
+    fn reject_unknown(&mut self, section: Section, name: &str, origin: Origin) {
+        let error = removed::error(name, &origin).unwrap_or_else(|| ConfigError {
+            key: match section.table() {
+                "" => name.to_owned(),
+                table => format!("{table}.{name}"),
+            },
+            wrong: "is not a known setting".to_owned(),
+            right: suggestion(section, name, &origin),
+            origin: Some(origin),
+        });
+        self.errors.push(error);
+    }
+}
+
+/// Resolves a path that the configuration file `file` names. Links stay, because Kubernetes updates
+/// a mounted file by replacing a link.
+fn beside(file: &Path, path: &Path) -> PathBuf {
+    file.parent().unwrap_or(Path::new("")).join(path)
 }
 
 fn flag<'a>(flags: &'a [(&'static str, String)], key: &Key) -> Option<&'a str> {
@@ -302,11 +269,16 @@ fn pairs_of(pairs: &Table) -> Result<String, &str> {
 }
 
 /// Suggests the most similar key of any section, or lists the section's keys if none is similar.
-fn suggestion(section: Section, name: &str) -> String {
+fn suggestion(section: Section, name: &str, origin: &Origin) -> String {
     let distance = |key: &&Key| (edit_distance(&key.name(), name), key.section != section);
-    if let Some(near) = KEYS.iter().min_by_key(distance)
-        && edit_distance(&near.name(), name) <= 2
-    {
+    let settings = KEYS.iter().filter(|key| key.section != Section::Test);
+    let near = settings.min_by_key(distance);
+    let near = near.filter(|near| edit_distance(&near.name(), name) <= 2);
+    if *origin == Origin::Application {
+        let listed = || "a name in docs/reference/configuration.md".to_owned();
+        return near.map_or_else(listed, |near| format!("`{}`", near.name()));
+    }
+    if let Some(near) = near {
         return match near.section.table() {
             "" => format!("`{}` at the top of the file", near.name()),
             table => format!("`{}` in [{table}]", near.name()),

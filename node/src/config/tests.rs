@@ -9,7 +9,7 @@ use roomcast_proto::socketio::Parser;
 
 use super::*;
 
-mod compat;
+mod application;
 mod paths;
 mod replicated;
 mod tls;
@@ -38,21 +38,26 @@ fn check(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> Result<ServeConf
     }
     let variables: BTreeMap<_, _> = variables.iter().copied().collect();
     let lookup = |name: &str| variables.get(name).map(|text| OsString::from(*text));
-    ServeConfig::check(Sources::collect(&flags, &lookup)).map_err(|ConfigErrors(errors)| {
-        let own = format!("{}", dir.path().join("r.toml").display());
-        let anonymous = |text: String| text.replace(&own, "r.toml");
-        let rename = |mut error: ConfigError| {
-            error.wrong = anonymous(error.wrong);
-            if let Some(Origin::File(path)) = &mut error.origin {
-                *path = "r.toml".into();
-            }
-            if let Some(Origin::Flag("config")) = &error.origin {
-                error.origin = None;
-            }
-            error
-        };
-        ConfigErrors(errors.into_iter().map(rename).collect())
-    })
+    // Equal values from different sources compare equal.
+    let config = ServeConfig::check(Sources::collect(&flags, &lookup));
+    let sources = Sources::default();
+    config
+        .map(|config| ServeConfig { sources, ..config })
+        .map_err(|ConfigErrors(errors)| {
+            let own = format!("{}", dir.path().join("r.toml").display());
+            let anonymous = |text: String| text.replace(&own, "r.toml");
+            let rename = |mut error: ConfigError| {
+                error.wrong = anonymous(error.wrong);
+                if let Some(Origin::File(path)) = &mut error.origin {
+                    *path = "r.toml".into();
+                }
+                if let Some(Origin::Flag("config")) = &error.origin {
+                    error.origin = None;
+                }
+                error
+            };
+            ConfigErrors(errors.into_iter().map(rename).collect())
+        })
 }
 
 fn with<'a>(more: Pairs<'a>) -> Vec<(&'static str, &'a str)> {
@@ -80,7 +85,7 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
         ("ROOMCAST_KEYS_MAX", ""),
     ];
     let config = check(&with(&[("retention", "5m")]), &variables, file).unwrap();
-    assert_eq!(config.groups, 7, "file over default");
+    assert_eq!(config.raft.groups, 7, "file over default");
     assert_eq!(
         config.zone.as_deref(),
         Some("variable"),
@@ -104,12 +109,12 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
 fn the_defaults_match_the_design() {
     let config = check(&with(&[]), &[], "").unwrap();
     assert_eq!(config.mode, Mode::Production);
-    assert_eq!(config.groups, 4);
+    assert_eq!(config.raft.groups, 4);
     assert_eq!(config.engine.parser, Parser::Json);
-    assert_eq!(config.advertise_peer, "127.0.0.1:5001", "its own entry");
+    assert_eq!(config.identity.address, "127.0.0.1:5001", "its own entry");
     assert!(config.cluster_given.is_empty());
     assert!(
-        config.client_addr.ip().is_loopback(),
+        config.listen.client.ip().is_loopback(),
         "nothing is open until it is allowed"
     );
     let settings = config.cluster.to_proto();
@@ -125,7 +130,7 @@ fn the_defaults_match_the_design() {
         (1_000_000, 5_000)
     );
     assert!(
-        config.engine.max_payload > 1_000_000,
+        config.engine_config().max_payload > 1_000_000,
         "the largest event fits a message"
     );
 }
@@ -162,18 +167,15 @@ fn every_key_can_come_from_each_source() {
         [engine]
         parser = "msgpack"
         ping_interval_ms = 300
-        max_payload = "2MB"
         [dev]
         nodes = 5
     "#;
     let from_file = check(&[], &[], file).unwrap();
-    assert_eq!(
-        from_file.initial_cluster.canonical(),
-        "1=a.example:5001,2=b.example:5001"
-    );
-    assert_eq!(from_file.advertise_peer, "c.example:7");
+    let members = from_file.identity.initial_cluster.iter();
+    let addresses: Vec<_> = members.map(|member| &member.address).collect();
+    assert_eq!(addresses, ["a.example:5001", "b.example:5001"]);
+    assert_eq!(from_file.identity.address, "c.example:7");
     assert_eq!(from_file.cluster.retention_bytes, 4_096_000);
-    assert_eq!(from_file.engine.max_payload, 2_000_000);
     assert_eq!(from_file.engine.parser, Parser::Msgpack);
     let texts = [
         ("node-id", "ROOMCAST_NODE_ID", "2"),
@@ -199,7 +201,6 @@ fn every_key_can_come_from_each_source() {
         ("resume-window", "ROOMCAST_RESUME_WINDOW", "60m"),
         ("parser", "ROOMCAST_PARSER", "msgpack"),
         ("ping-interval-ms", "ROOMCAST_PING_INTERVAL_MS", "300"),
-        ("max-payload", "ROOMCAST_MAX_PAYLOAD", "2MB"),
     ];
     let flags: Vec<_> = texts.iter().map(|(flag, _, text)| (*flag, *text)).collect();
     let variables: Vec<_> = texts.iter().map(|(_, name, text)| (*name, *text)).collect();
@@ -220,14 +221,14 @@ fn every_error_names_the_key_source_problem_and_expected_value() {
     });
     let table: Vec<_> = table.collect();
     for (flag, text, words) in &table {
-        let key = keys::Key::find(flag).unwrap();
+        let key = Key::find(flag).unwrap();
         let message = only_error(&[(key.flag, *text)], &[], "");
         let start = format!("{} (flag --{flag}) {words}", key.path());
         assert!(message.starts_with(&start), "{flag} {text}: {message}");
     }
-    let of_serve = keys::KEYS
+    let of_serve = KEYS
         .iter()
-        .filter(|key| key.section != keys::Section::Dev);
+        .filter(|key| !matches!(key.section, Section::Dev | Section::Test));
     for key in of_serve {
         assert!(
             table.iter().any(|(flag, ..)| *flag == key.flag),
@@ -279,7 +280,7 @@ fn all_errors_are_reported_together() {
     );
     let ConfigErrors(errors) = errors;
     let keys: Vec<_> = errors.iter().map(|error| error.key.as_str()).collect();
-    let in_order = ["foo", "client_addr", "zone", "mode", "cluster.lease"];
+    let in_order = ["foo", "mode", "zone", "client_addr", "cluster.lease"];
     assert_eq!(keys, in_order, "{text}");
 }
 
@@ -315,7 +316,7 @@ fn files_with_unknown_keys_or_broken_syntax_are_rejected() {
         (
             "[servers]\na = 1",
             "servers (file r.toml) is not a known setting; expected: one \
-            of node_id, ",
+            of mode, ",
         ),
         (
             "zone = true",
@@ -339,6 +340,47 @@ fn files_with_unknown_keys_or_broken_syntax_are_rejected() {
         message.starts_with("config `nowhere.toml` cannot be read: "),
         "{message}"
     );
+}
+
+#[test]
+fn a_removed_setting_is_an_error_in_the_file_and_as_a_variable() {
+    for (name, instead) in removed::REMOVED {
+        assert!(Key::find(&name.replace('_', "-")).is_none(), "{name}");
+        let variable = &*format!("ROOMCAST_{}", name.to_uppercase()).leak();
+        let (top, nested) = (format!("{name} = 1"), format!("[engine]\n{name} = 1"));
+        for message in [
+            only_error(&[], &[(variable, "1")], ""),
+            only_error(&[], &[], &top),
+            only_error(&[], &[], &nested),
+        ] {
+            let words = format!(") was removed: {instead}");
+            assert!(message.contains(&words), "{message}");
+        }
+        assert!(variables::unknown_variables([variable.to_owned()].into_iter()).is_empty());
+    }
+}
+
+#[test]
+fn the_file_cannot_set_a_limit_of_the_tests() {
+    let message = only_error(&[], &[], "test_backend_wait = '1s'");
+    assert!(message.contains("is not a known setting"), "{message}");
+    let config = check(&NODE, &[("ROOMCAST_TEST_BACKEND_WAIT", "1s")], "").unwrap();
+    assert_eq!(config.backends.wait, Duration::from_secs(1));
+}
+
+#[test]
+fn rate_limits_are_off_in_development_unless_they_are_set() {
+    let limit = |flags| {
+        check(&with(flags), &[], "")
+            .unwrap()
+            .rates
+            .sessions_per_address
+    };
+    assert_eq!(limit(&[]), Some(10_000));
+    assert_eq!(limit(&[("sessions-per-address", "off")]), None);
+    assert_eq!(limit(&[("mode", "development")]), None);
+    let set = [("mode", "development"), ("sessions-per-address", "7")];
+    assert_eq!(limit(&set), Some(7));
 }
 
 #[test]

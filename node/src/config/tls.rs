@@ -1,20 +1,22 @@
 //! TLS settings of the three ports. The files are only validated here. They are read again when the
 //! node starts and whenever they change.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-pub use roomcast_platform::tls::{CertificateFiles, ClusterSecret};
-use roomcast_platform::tls::{SECRET_FORM, chain, pair, private_key, roots};
+use roomcast_platform::tls::{
+    CertificateFiles, ClusterSecret, SECRET_FORM, chain, pair, private_key, roots,
+};
 
-use super::NodeConfig;
+use super::ServeConfig;
 use super::error::{ConfigError, ConfigErrors, Invalid};
+use super::keys::TlsKeys;
 use super::reader::Reader;
 use super::role::Role;
+use super::syntax::{Syntax, file};
 
 const CERTIFICATE_FORM: &str =
     "a PEM file with the certificate, followed by any intermediate certificates";
 const KEY_FORM: &str = "a PEM file with the certificate's unencrypted private key";
-const OUTGOING_CA_FORM: &str = "a PEM file with CA certificates";
 
 /// TLS settings of this node's ports. A client or API port without a certificate uses plaintext.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,24 +32,20 @@ pub(crate) struct TlsSection {
 }
 
 impl TlsSection {
-    pub(crate) fn read(reader: &mut Reader) -> Self {
-        let client_port = certificate(reader, ["client-tls-cert-file", "client-tls-key-file"]);
-        let api_port = certificate(reader, ["api-tls-cert-file", "api-tls-key-file"]);
-        let secret = reader.optional("secret", |text| {
-            let invalid = |problem| (problem, SECRET_FORM.to_owned());
-            text.parse::<ClusterSecret>().map_err(invalid)
-        });
-        let outgoing = file(reader, "outgoing-ca-file", OUTGOING_CA_FORM, roots);
+    pub(super) fn read(reader: &mut Reader) -> Self {
+        let keys = TlsKeys::read(reader);
+        let client = ["client-tls-cert-file", "client-tls-key-file"];
+        let api = ["api-tls-cert-file", "api-tls-key-file"];
         Self {
-            client_port,
-            api_port,
-            secret,
-            outgoing_ca_file: outgoing.map(|(path, _)| path),
+            client_port: certificate(reader, client, (keys.client_certificate, keys.client_key)),
+            api_port: certificate(reader, api, (keys.api_certificate, keys.api_key)),
+            secret: keys.secret,
+            outgoing_ca_file: keys.outgoing_ca_file,
         }
     }
 }
 
-impl NodeConfig {
+impl ServeConfig {
     /// Requires a secret, unless this is a single node. It is not part of [`Self::check`], because
     /// an application can set the secret and the other nodes afterwards.
     pub(crate) fn require_secret(&self) -> Result<(), ConfigErrors> {
@@ -64,64 +62,43 @@ impl NodeConfig {
     }
 }
 
-/// Reads a certificate and its private key from the files that the two flags name.
+pub(super) fn secret(text: &str) -> Result<ClusterSecret, Invalid> {
+    let invalid = |problem| (problem, SECRET_FORM.to_owned());
+    text.parse().map_err(invalid)
+}
+
+pub(super) fn certificate_file() -> Syntax<PathBuf> {
+    file(CERTIFICATE_FORM, chain)
+}
+
+pub(super) fn key_file() -> Syntax<PathBuf> {
+    file(KEY_FORM, private_key)
+}
+
+pub(super) fn ca_file() -> Syntax<PathBuf> {
+    file("a PEM file with CA certificates", roots)
+}
+
+/// Checks that a port has a certificate and its matching key, or neither.
 fn certificate(
     reader: &mut Reader,
-    [certificate, key]: [&'static str; 2],
+    [certificate_flag, key_flag]: [&'static str; 2],
+    paths: (Option<PathBuf>, Option<PathBuf>),
 ) -> Option<CertificateFiles> {
-    let chain = file(reader, certificate, CERTIFICATE_FORM, chain);
-    let secret = file(reader, key, KEY_FORM, private_key);
-    match (chain, secret) {
-        (Some((certificate_path, chain)), Some((key_path, secret))) => {
-            if let Err(problem) = pair(chain, secret) {
-                let expected = "a certificate and its matching private key";
-                reject(reader, certificate, &[key], (problem, expected));
-            }
-            Some(CertificateFiles {
-                certificate: certificate_path,
-                key: key_path,
-            })
+    let (flag, other, problem, expected) = match paths {
+        (None, None) => return None,
+        (Some(_), None) => (certificate_flag, key_flag, None, KEY_FORM),
+        (None, Some(_)) => (key_flag, certificate_flag, None, CERTIFICATE_FORM),
+        (Some(certificate), Some(key)) => {
+            let paired = chain(&certificate).and_then(|chain| pair(chain, private_key(&key)?));
+            let Err(problem) = paired else {
+                return Some(CertificateFiles { certificate, key });
+            };
+            let expected = "a certificate and its matching private key";
+            (certificate_flag, key_flag, Some(problem), expected)
         }
-        (Some(_), None) => {
-            reject(
-                reader,
-                certificate,
-                &[key],
-                (format!("requires {key}"), KEY_FORM),
-            );
-            None
-        }
-        (None, Some(_)) => {
-            let problem = format!("requires {certificate}");
-            reject(reader, key, &[certificate], (problem, CERTIFICATE_FORM));
-            None
-        }
-        (None, None) => None,
-    }
-}
-
-/// Reads the file that `flag` names, and returns its path and parsed contents.
-fn file<T>(
-    reader: &mut Reader,
-    flag: &'static str,
-    form: &str,
-    read: impl Fn(&Path) -> Result<T, String>,
-) -> Option<(PathBuf, T)> {
-    reader.optional(flag, |text| {
-        let path = PathBuf::from(text);
-        match read(&path) {
-            Ok(value) => Ok((path, value)),
-            Err(problem) => Err((format!("`{text}` {problem}"), form.to_owned())),
-        }
-    })
-}
-
-fn reject(
-    reader: &mut Reader,
-    flag: &'static str,
-    others: &[&'static str],
-    (problem, expected): (String, &str),
-) {
-    let problem: Invalid = (problem, expected.to_owned());
-    reader.reject_conflict(flag, others, problem);
+    };
+    let problem = problem.unwrap_or_else(|| format!("requires {other}"));
+    reader.reject_conflict(flag, &[other], (problem, expected.to_owned()));
+    None
 }

@@ -27,7 +27,7 @@ const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is 
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
 #[derive(Clone, PartialEq, Eq)]
-pub struct ApiTokens {
+pub(crate) struct ApiTokens {
     /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
     known: Arc<[ApiToken]>,
     /// The index in `known`, by the SHA-256 digest of the token.
@@ -117,7 +117,7 @@ impl ApiTokens {
     ///
     /// # Errors
     /// Returns the problem. The message never contains a token.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let tokens = Self::parse_lines(text)?;
         if tokens.known.is_empty() {
             return Err("has only comments".to_owned());

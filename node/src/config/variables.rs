@@ -1,7 +1,9 @@
 //! Detects unknown `ROOMCAST_*` variables, because a misspelled setting would be silently ignored.
 
 use super::error::ConfigError;
-use super::keys::{FILE_KEY, KEYS, Key};
+use super::key::{FILE_KEY, Key};
+use super::keys::KEYS;
+use super::removed::REMOVED;
 use super::sources::{Sources, edit_distance};
 use super::warnings::Warning;
 
@@ -76,7 +78,7 @@ fn of_process() -> Vec<UnknownVariable> {
 
 /// Returns the unknown `ROOMCAST_*` variables among `names`, sorted by name.
 pub(super) fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<UnknownVariable> {
-    let known: Vec<String> = KEYS.iter().chain([&FILE_KEY]).map(Key::variable).collect();
+    let known: Vec<String> = KEYS.iter().chain([&*FILE_KEY]).map(Key::variable).collect();
     let mut unknown: Vec<_> = names
         .filter(|name| is_unknown(name, &known))
         .map(|name| UnknownVariable {
@@ -93,7 +95,9 @@ fn is_unknown(name: &str, known: &[String]) -> bool {
         return false;
     };
     let is_link = LINKS.iter().any(|end| name.ends_with(end)) || name.contains("_SERVICE_PORT_");
-    !known.iter().any(|known| known == name) && !OTHERS.contains(&rest) && !is_link
+    // A removed setting has an error of its own.
+    let is_removed = REMOVED.iter().any(|(it, _)| it.to_uppercase() == rest);
+    !known.iter().any(|known| known == name) && !OTHERS.contains(&rest) && !is_link && !is_removed
 }
 
 /// Finds a known variable that starts with `name`, or that is at most two edits away from it.

@@ -1,7 +1,7 @@
 //! Finds settings that deserve a look, although they can be safe and intended. A recognized mistake
 //! is an error instead (`mistakes`).
 //!
-//! The server log, `config check` and `status` all show [`NodeConfig::warnings`], followed by
+//! The server log, `config check` and `status` all show [`ServeConfig::warnings`], followed by
 //! [`KeyFiles::warnings`](super::KeyFiles::warnings). Only the second list needs to read files.
 
 use std::fmt;
@@ -9,9 +9,9 @@ use std::fmt;
 use roomcast_platform::process;
 use roomcast_types::units::{show_bytes, show_mebibytes};
 
-use super::reader::known;
+use super::key::Key;
 use super::variables::UnknownVariable;
-use super::{Mode, NodeConfig, is_public};
+use super::{Mode, ServeConfig, is_public};
 
 /// A remark about one setting. It never stops a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub(crate) struct Warning(String);
 
 impl Warning {
     pub(super) fn new(flag: &'static str, problem: impl fmt::Display, expected: &str) -> Self {
-        let key = known(flag).path();
+        let key = Key::known(flag).path();
         Self(format!("{key} {problem}; expected: {expected}"))
     }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Warning {
     }
 }
 
-impl NodeConfig {
+impl ServeConfig {
     /// Returns the warnings about this configuration.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         let own = [
@@ -53,7 +53,8 @@ impl NodeConfig {
             self.memory_warning(),
         ];
         let own = own.into_iter().flatten();
-        own.chain(self.source_warnings.iter().cloned()).collect()
+        own.chain(self.sources.source_warnings.iter().cloned())
+            .collect()
     }
 
     /// A node in a container must listen on all addresses, and cannot see where they are published.

@@ -12,9 +12,10 @@ use roomcast_proto::engineio::base64;
 use roomcast_types::namespace_pattern::NamespacePattern;
 
 use super::error::Invalid;
+use super::keys::WebhooksSection;
 use super::mode::Mode;
+use super::pairs;
 use super::reader::Reader;
-use super::{pairs, parse};
 
 /// The prefix of a secret ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";
@@ -27,28 +28,13 @@ const FORM: &str = "NAMESPACE=URL pairs separated by commas, for example \
 const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; to create \
     a secret: echo whsec_$(openssl rand -base64 32)";
 
-/// Which namespaces are served by webhooks, and how.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct WebhooksSection {
-    /// The configured webhooks.
-    pub(crate) hooks: Vec<Webhook>,
-    /// The signing secrets. Every request is signed with each of them.
-    pub(crate) secrets: Vec<WebhookSecret>,
-    /// The file with the secrets. It is reloaded when it changes.
-    pub(crate) secret_file: Option<PathBuf>,
-    /// How long one attempt may take.
-    pub(crate) timeout: Duration,
-    /// How long all attempts may take while a client waits.
-    pub(crate) deadline: Duration,
-}
-
 /// One webhook endpoint.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Webhook {
+pub(crate) struct Webhook {
     /// The namespaces that the endpoint serves.
-    pub namespaces: NamespacePattern,
+    pub(crate) namespaces: NamespacePattern,
     /// The endpoint's `http` or `https` URL.
-    pub url: Uri,
+    pub(crate) url: Uri,
 }
 
 /// Hides the credentials in the URL.
@@ -63,7 +49,7 @@ impl fmt::Debug for Webhook {
 
 /// A signing key. Its `Debug` output hides the value.
 #[derive(Clone, PartialEq, Eq)]
-pub struct WebhookSecret(pub Bytes);
+pub(crate) struct WebhookSecret(pub(crate) Bytes);
 
 impl fmt::Debug for WebhookSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,43 +66,21 @@ impl WebhooksSection {
         hooks
     }
 
-    pub(crate) fn read(reader: &mut Reader, mode: Mode) -> Self {
-        let bounds = Duration::from_millis(100)..=Duration::from_secs(60);
-        let secrets = reader.optional("webhook-secret-file", secrets);
-        let config = Self {
-            hooks: reader.optional("webhooks", hooks).unwrap_or_default(),
-            secrets: secrets.unwrap_or_default(),
-            secret_file: reader
-                .explicit_text("webhook-secret-file")
-                .map(PathBuf::from),
-            timeout: reader.duration("webhook-timeout", bounds.clone()),
-            deadline: reader.duration("webhook-deadline", bounds),
-        };
-        if config.timeout > config.deadline {
-            let [timeout, deadline] = [config.timeout, config.deadline].map(parse::show_duration);
-            let problem = format!("{timeout} is longer than webhook-deadline");
-            let expected = format!("at most {deadline}, or a longer webhook-deadline");
-            reader.reject_conflict(
-                "webhook-timeout",
-                &["webhook-deadline"],
-                (problem, expected),
-            );
+    /// How long one attempt may take. It leaves time for a second one before the deadline.
+    pub(crate) fn timeout(&self) -> Duration {
+        self.deadline / 2
+    }
+
+    pub(super) fn reject_unsigned(&self, reader: &mut Reader, mode: Mode) {
+        if mode == Mode::Production && !self.hooks.is_empty() && self.secret_file.is_none() {
+            let problem = "requires webhook-secret-file in production, to sign the requests";
+            let invalid = (problem.to_owned(), format!("a file with {SECRET_FORM}"));
+            reader.reject_conflict("webhooks", &["webhook-secret-file", "mode"], invalid);
         }
-        if mode == Mode::Production && !config.hooks.is_empty() && config.secrets.is_empty() {
-            let problem =
-                "requires webhook-secret-file in production, to sign the requests".to_owned();
-            let expected = format!("a file with {SECRET_FORM}");
-            reader.reject_conflict(
-                "webhooks",
-                &["webhook-secret-file", "mode"],
-                (problem, expected),
-            );
-        }
-        config
     }
 }
 
-fn hooks(text: &str) -> Result<Vec<Webhook>, Invalid> {
+pub(super) fn hooks(text: &str) -> Result<Vec<Webhook>, Invalid> {
     let mut hooks: Vec<Webhook> = Vec::new();
     for (namespaces, url) in pairs::split(text, "a URL", FORM)? {
         let hook = hook(namespaces, url).map_err(|problem| (problem, FORM.to_owned()))?;
@@ -138,6 +102,11 @@ fn hook(namespaces: &str, url: &str) -> Result<Webhook, String> {
     let problem = || format!("has `{url}`, which is not an HTTP or HTTPS URL");
     let url = url.parse().ok().filter(is_http).ok_or_else(problem)?;
     Ok(Webhook { namespaces, url })
+}
+
+/// Validates a file of secrets. The node reads it again when it starts.
+pub(super) fn secret_file(path: &str) -> Result<PathBuf, Invalid> {
+    secrets(path).map(|_| PathBuf::from(path))
 }
 
 /// Reads a file of secrets.
@@ -182,9 +151,7 @@ mod tests {
     fn names_win_over_patterns_and_longer_patterns_over_shorter_ones() {
         let config = WebhooksSection {
             hooks: hooks("/*=http://a,/shop-*=https://b/x,/shop-1=http://c:8080/").unwrap(),
-            secrets: Vec::new(),
             secret_file: None,
-            timeout: Duration::ZERO,
             deadline: Duration::ZERO,
         };
         let tried = config.closest_first();

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, NodeConfig, Permissions};
+use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, Permissions, ServeConfig};
 
 /// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ struct PortAccess {
 }
 
 /// Logs the summary. `permissions` is the content of the policy file.
-pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
+pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
     for access in ports(config, permissions) {
         let PortAccess {
             port,
@@ -26,7 +26,7 @@ pub(crate) fn log(config: &NodeConfig, permissions: &Permissions) {
     }
 }
 
-fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
+fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
     let nodes = match config.tls.secret {
         Some(_) => "nodes with the cluster secret",
@@ -54,7 +54,7 @@ fn ports(config: &NodeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     ]
 }
 
-fn clients(config: &NodeConfig, permissions: &Permissions) -> String {
+fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
     let mut parts = Vec::new();
     if config.mode == Mode::Development {
         parts.push("any client, with all permissions in every namespace (development)".to_owned());
@@ -106,7 +106,7 @@ fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item =
     }
 }
 
-fn api_callers(config: &NodeConfig) -> String {
+fn api_callers(config: &ServeConfig) -> String {
     match (&config.api.tokens, config.mode) {
         (Some(tokens), _) => with_tokens(tokens, config.api.open),
         (None, Mode::Development) => "any program, for all requests".to_owned(),

@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// Why the pod's StatefulSet could not be read.
 #[derive(Debug, thiserror::Error)]
-pub enum PodError {
+pub(crate) enum PodError {
     /// The process is not in a StatefulSet pod, or has no service account credentials.
     #[error("{what} {wrong}; expected: a StatefulSet pod with its service account token mounted")]
     Outside {
@@ -96,7 +96,6 @@ pub(crate) struct Pod {
     token: String,
     namespace: String,
     set: String,
-    ordinal: u64,
 }
 
 impl Pod {
@@ -124,11 +123,9 @@ impl Pod {
             text.map_err(|error| outside(&path.display().to_string(), &error.to_string()))
         };
         let name = text("POD_NAME").or_else(|_| text("HOSTNAME"))?;
-        let ordinal = name.rsplit_once('-').and_then(|(set, ordinal)| {
-            let ordinal = ordinal.parse().ok()?;
-            Some((set.to_owned(), ordinal))
-        });
-        let (set, ordinal) = ordinal.ok_or_else(|| outside(&name, "has no ordinal"))?;
+        let parts = name.rsplit_once('-');
+        let parts = parts.filter(|(_, ordinal)| ordinal.parse::<u64>().is_ok());
+        let (set, _) = parts.ok_or_else(|| outside(&name, "has no ordinal"))?;
         let (host, port) = (
             text("KUBERNETES_SERVICE_HOST")?,
             text("KUBERNETES_SERVICE_PORT")?,
@@ -145,14 +142,8 @@ impl Pod {
             trust: Some(trust),
             token: read("token")?,
             namespace: read("namespace")?,
-            set,
-            ordinal,
+            set: set.to_owned(),
         })
-    }
-
-    /// The pod's position in its StatefulSet.
-    pub(crate) fn ordinal(&self) -> u64 {
-        self.ordinal
     }
 
     /// The current size of the StatefulSet. Retries temporary failures until [`DEADLINE`].
@@ -237,14 +228,13 @@ mod tests {
         address
     }
 
-    fn pod(server: String, ordinal: u64) -> Pod {
+    fn pod(server: String) -> Pod {
         Pod {
             server,
             trust: None,
             token: "secret".to_owned(),
             namespace: "rooms".to_owned(),
             set: "chat-roomcast".to_owned(),
-            ordinal,
         }
     }
 
@@ -267,7 +257,7 @@ mod tests {
             (json!({ "replicas": 0 }), 0, false),
         ] {
             let server = kubernetes(StatusCode::OK, spec.clone()).await;
-            let response = pod(server, ordinal).size().await.unwrap().excludes(ordinal);
+            let response = pod(server).size().await.unwrap().excludes(ordinal);
             assert_eq!(response, expected, "{spec} and {ordinal}");
         }
     }
@@ -275,7 +265,7 @@ mod tests {
     #[tokio::test]
     async fn a_deleted_stateful_set_is_not_a_scale_down() {
         let gone = kubernetes(StatusCode::NOT_FOUND, json!(null)).await;
-        assert!(!pod(gone, 7).size().await.unwrap().excludes(7));
+        assert!(!pod(gone).size().await.unwrap().excludes(7));
     }
 
     #[tokio::test]
@@ -289,7 +279,7 @@ mod tests {
                     true => (StatusCode::OK, r#"{"spec":{"replicas":3}}"#),
                 }
             };
-            let pod = pod(serve(Router::new().fallback(response)).await, 0);
+            let pod = pod(serve(Router::new().fallback(response)).await);
             let size = pod.size_within(Duration::from_secs(60)).await;
             assert_eq!(size.is_ok(), is_retried, "{first}: {size:?}");
         }
@@ -298,7 +288,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_silent_api_server_costs_one_deadline() {
         let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let pod = pod(silent.local_addr().unwrap().to_string(), 0);
+        let pod = pod(silent.local_addr().unwrap().to_string());
         let size = tokio::time::timeout(DEADLINE + PAUSE, pod.size()).await;
         assert!(matches!(size, Ok(Err(PodError::Request(_)))), "{size:?}");
     }

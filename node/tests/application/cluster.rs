@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast::config::Sources;
 use roomcast::{Io, Namespace, OperationError, Reply, ServeConfig, Server, Socket};
 use roomcast_client::Notice;
 use roomcast_testkit::wait::until_within;
@@ -107,7 +106,7 @@ fn config(id: u64, dir: &TempDir, list: &str, peer: String) -> ServeConfig {
         ("groups", "1".to_owned()),
         ("disk-reserve-bytes", "0".to_owned()),
     ];
-    ServeConfig::check(Sources::collect(&flags, &|_| None)).expect("it is right")
+    ServeConfig::from_settings(flags).expect("it is right")
 }
 
 fn application(gone: &Arc<Mutex<Vec<String>>>) -> Namespace {
@@ -144,7 +143,7 @@ async fn a_gateway_with_an_application_holds_the_sockets_of_all_nodes() {
         ("api-addr", "127.0.0.1:0".to_owned()),
         ("peer-addr", peer.local_addr().expect("bound").to_string()),
     ];
-    let config = ServeConfig::check(Sources::collect(&flags, &|_| None)).expect("valid flags");
+    let config = ServeConfig::from_settings(flags).expect("valid flags");
     let building = Server::builder(config).peer_listener(peer);
     let building = building.namespace("/app", application(&cluster.gone));
     let gateway = building.start().await.expect("it starts");

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast::config::Sources;
 use roomcast::{
     Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError,
     ServeConfig, Server, Socket, What,
@@ -65,7 +64,7 @@ impl Nodes {
                     .iter()
                     .map(|(key, value)| (*key, (*value).to_owned()));
                 flags.extend(more);
-                ServeConfig::check(Sources::collect(&flags, &|_| None)).expect("it is right")
+                ServeConfig::from_settings(flags).expect("it is right")
             })
             .collect();
         let expired = Expired::default();

@@ -41,8 +41,8 @@ impl Node {
         more: impl FnOnce(ServerBuilder) -> ServerBuilder,
     ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut config = ServeConfig::single_node(dir.path());
-        config.disk_reserve_bytes = 0;
+        let config = ServeConfig::single_node(dir.path()).with([("disk_reserve_bytes", 0)]);
+        let config = config.expect("valid settings");
         let building = Server::builder(config).namespace("/app", named(namespace));
         let server = more(building).start().await.expect("it starts");
         timeout(LIMIT, server.ready()).await.expect("it is ready");

@@ -79,8 +79,8 @@ async fn namespaces_are_served_by_name_then_by_pattern_then_all_others() {
         Namespace::new().on("who", move |_: Socket| async move { Reply(word) })
     };
     let dir = tempfile::tempdir().expect("a directory");
-    let mut config = ServeConfig::single_node(dir.path());
-    config.disk_reserve_bytes = 0;
+    let config = ServeConfig::single_node(dir.path()).with([("disk_reserve_bytes", 0)]);
+    let config = config.expect("valid settings");
     let building = Server::builder(config)
         .namespaces(Namespaces::closed().open("/own", Parrot))
         .namespace_matching(|name| name.starts_with("/room-"), saying("pattern"))
@@ -208,8 +208,8 @@ async fn a_shutdown_runs_disconnect_handlers_and_rejects_later_emits() {
 #[tokio::test]
 async fn development_mode_rejects_the_requests_of_foreign_pages() {
     let dir = tempfile::tempdir().expect("a directory");
-    let mut config = ServeConfig::single_node(dir.path());
-    config.disk_reserve_bytes = 0;
+    let config = ServeConfig::single_node(dir.path()).with([("disk_reserve_bytes", 0)]);
+    let config = config.expect("valid settings");
     let server = Server::builder(config).start().await.expect("it starts");
     server.ready().await;
     let (client, api) = (server.client_addr(), server.api_addr());

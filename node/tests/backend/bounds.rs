@@ -1,10 +1,7 @@
 //! Tests windows, deadlines, a full state and invalid `Hello` messages.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use roomcast::ServeConfig;
-use roomcast::config::Sources;
 use roomcast_proto::api::operation::{Emit, What};
 use roomcast_proto::api::{Hello, Target, result::Outcome, to_backend::Message};
 
@@ -44,10 +41,7 @@ async fn a_full_window_delays_new_calls_and_then_rejects_them() {
 
 #[tokio::test]
 async fn a_slow_call_times_out_and_the_next_call_proceeds() {
-    let node = Node::configured(|config| {
-        config.backends.call_timeout = Duration::from_millis(300);
-    })
-    .await;
+    let node = Node::configured(&[("backend_call_timeout", "1s")]).await;
     let mut program = node.program(&["/a"]).await;
     let (mut client, _) = node.joined(&mut program).await;
     client.send(r#"42/a,1["slow"]"#).await;
@@ -83,21 +77,7 @@ async fn a_hello_that_is_wrong_ends_the_stream_with_its_reason() {
 
 #[tokio::test]
 async fn a_full_namespace_does_not_hold_back_a_backends_other_operations() {
-    let node = Node::configured(|config| {
-        let flags = [
-            ("node-id", "1"),
-            ("data-dir", config.data_dir.to_str().unwrap()),
-            ("initial-cluster", "1=127.0.0.1:1"),
-            ("client-addr", "127.0.0.1:0"),
-            ("api-addr", "127.0.0.1:0"),
-            ("peer-addr", "127.0.0.1:0"),
-            ("mode", "development"),
-            ("memory-limit", "128MiB"),
-        ];
-        let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
-        *config = ServeConfig::check(Sources::collect(&flags, &|_| None)).unwrap();
-    })
-    .await;
+    let node = Node::configured(&[("memory_limit", "128MiB"), ("backend_policies", "")]).await;
     let hello = Hello {
         instance: "one".to_owned(),
         ..MockBackend::hello(&["/a", "/b"])

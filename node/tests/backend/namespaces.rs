@@ -1,6 +1,5 @@
 //! Tests backends with tokens that are limited to namespaces, and operations on fenced namespaces.
 
-use roomcast::config::ApiTokens;
 use roomcast_proto::api::namespaces_client::NamespacesClient;
 use roomcast_proto::api::operation::What;
 use roomcast_proto::api::result::Outcome;
@@ -16,8 +15,8 @@ const A: &str = "a-0123456789abcdef";
 const B: &str = "b-0123456789abcdef";
 
 async fn with_tokens() -> Node {
-    let tokens = ApiTokens::parse(&format!("a backend,/a {A}\nb backend,/b {B}")).unwrap();
-    Node::configured(|config| config.api_tokens = Some(tokens)).await
+    let tokens = format!("a backend,/a {A}\nb backend,/b {B}");
+    Node::with_file("api_token_file", &tokens, &[]).await
 }
 
 fn with_channels(namespace: &str) -> Hello {

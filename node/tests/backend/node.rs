@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use roomcast::config::{Mode, NamespacePattern, Policy};
 use roomcast::{Namespace, ServeConfig, Server};
 use roomcast_testkit::wire::Wire;
 use tempfile::TempDir;
@@ -20,56 +19,51 @@ pub(crate) const SOON: Duration = Duration::from_millis(300);
 pub(crate) struct Node {
     pub(crate) server: Server,
     _dir: TempDir,
-    _policy: Option<tempfile::NamedTempFile>,
+    _file: Option<tempfile::NamedTempFile>,
 }
 
 impl Node {
     pub(crate) async fn start() -> Self {
-        Self::configured(|_| {}).await
+        Self::configured(&[]).await
     }
 
     /// Starts a node with fallback policies. Without a policy, every namespace is open in
     /// development and none in production. A production node lets guests use `/lab-*`.
-    pub(crate) async fn with_policies(
-        mode: Mode,
-        policies: &[(&str, Policy)],
-        wait: Duration,
-    ) -> Self {
-        let pattern = |name| NamespacePattern::parse(name).expect("a pattern");
-        let policies = policies
-            .iter()
-            .map(|(name, policy)| (pattern(name), *policy));
-        let policies = policies.collect();
+    pub(crate) async fn with_policies(mode: &str, policies: &str, wait: &str) -> Self {
+        let settings = [
+            ("mode", mode),
+            ("backend_policies", policies),
+            ("test_backend_wait", wait),
+        ];
+        let policy = "['/lab-*'.guests]\nr = 'join members'";
+        match mode {
+            "production" => Self::with_file("policy_file", policy, &settings).await,
+            _ => Self::configured(&settings).await,
+        }
+    }
+
+    /// Starts a node whose setting `name` is a file with this text.
+    pub(crate) async fn with_file(name: &str, text: &str, settings: &[(&str, &str)]) -> Self {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, "['/lab-*'.guests]\nr = 'join members'").expect("written");
-        let node = Self::configured(|config| {
-            config.mode = mode;
-            config.policy_file = (mode == Mode::Production).then(|| file.path().to_owned());
-            config.backends.policies = policies;
-            config.backends.wait = wait;
-        })
-        .await;
+        std::fs::write(&file, text).expect("written");
+        let path = [(name, file.path().to_str().expect("a path"))];
+        let node = Self::configured(&[settings, &path].concat()).await;
         Self {
-            _policy: Some(file),
+            _file: Some(file),
             ..node
         }
     }
 
-    pub(crate) async fn configured(configure: impl FnOnce(&mut ServeConfig)) -> Self {
-        Self::serving(configure, None).await
+    pub(crate) async fn configured(settings: &[(&str, &str)]) -> Self {
+        Self::serving(settings, None).await
     }
 
     /// Starts a node that serves a namespace in process.
-    pub(crate) async fn serving(
-        configure: impl FnOnce(&mut ServeConfig),
-        own: Option<(&str, Namespace)>,
-    ) -> Self {
+    pub(crate) async fn serving(settings: &[(&str, &str)], own: Option<(&str, Namespace)>) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut config = ServeConfig::single_node(dir.path());
-        config.disk_reserve_bytes = 0;
-        let every = NamespacePattern::parse("/*").expect("a pattern");
-        config.backends.policies = vec![(every, Policy::Wait)];
-        configure(&mut config);
+        let usual = [("disk_reserve_bytes", "0"), ("backend_policies", "/*=wait")];
+        let config = ServeConfig::single_node(dir.path()).with([&usual, settings].concat());
+        let config = config.expect("valid settings");
         let mut building = Server::builder(config);
         if let Some((name, namespace)) = own {
             building = building.namespace(name, namespace);
@@ -79,7 +73,7 @@ impl Node {
         Self {
             server,
             _dir: dir,
-            _policy: None,
+            _file: None,
         }
     }
 

@@ -1,8 +1,5 @@
 //! Tests the fallback policies, which apply while no backend serves a namespace.
 
-use std::time::Duration;
-
-use roomcast::config::{ApiTokens, Mode, Policy};
 use roomcast_proto::api::{Hello, Registration};
 
 use crate::mock::MockBackend;
@@ -10,20 +7,17 @@ use crate::node::Node;
 
 const TOKEN: &str = "0123456789abcdef";
 
-fn tokens() -> ApiTokens {
-    ApiTokens::parse(&format!("test all {TOKEN}")).expect("a token")
+/// Starts a production node with an API token.
+async fn in_production(policies: &str) -> Node {
+    let settings = [("mode", "production"), ("backend_policies", policies)];
+    Node::with_file("api_token_file", &format!("test all {TOKEN}"), &settings).await
 }
 
-const POLICIES: [(&str, Policy); 4] = [
-    ("/other", Policy::Wait),
-    ("/wait", Policy::Wait),
-    ("/refuse", Policy::Refuse),
-    ("/lab-*", Policy::Builtin),
-];
+const POLICIES: &str = "/other=wait,/wait=wait,/refuse=refuse,/lab-*=builtin";
 
 #[tokio::test]
 async fn the_fallback_applies_while_no_backend_is_connected() {
-    let node = Node::with_policies(Mode::Production, &POLICIES, Duration::from_millis(300)).await;
+    let node = Node::with_policies("production", POLICIES, "300ms").await;
     let mut client = node.client().await;
     client.send("40/nobody,").await;
     assert!(client.next_but_pings().await.contains("Invalid namespace"));
@@ -49,7 +43,7 @@ async fn the_fallback_applies_while_no_backend_is_connected() {
 
 #[tokio::test]
 async fn waiting_clients_are_served_when_a_backend_connects() {
-    let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_secs(20)).await;
+    let node = Node::with_policies("development", POLICIES, "10s").await;
     let mut client = node.client().await;
     client.send("40/wait,").await;
     client.is_silent().await;
@@ -74,7 +68,7 @@ async fn waiting_clients_are_served_when_a_backend_connects() {
 
 #[tokio::test]
 async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_comes() {
-    let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_millis(300)).await;
+    let node = Node::with_policies("development", POLICIES, "300ms").await;
     let mut program = node.program(&["/wait"]).await;
     let mut client = node.client().await;
     client.send(r#"40/wait,{"meta":true}"#).await;
@@ -97,13 +91,7 @@ async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_c
 /// This is the situation after all nodes of a cluster have restarted.
 #[tokio::test]
 async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen() {
-    let node = Node::configured(|config| {
-        config.mode = Mode::Production;
-        config.backends.policies = Vec::new();
-        config.backends.wait = Duration::from_secs(20);
-        config.api_tokens = Some(tokens());
-    })
-    .await;
+    let node = in_production("").await;
     let mut client = node.client().await;
     client.send("40/chat,").await;
     client.is_silent().await;
@@ -116,11 +104,7 @@ async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen(
 
 #[tokio::test]
 async fn in_production_a_client_that_a_backend_admits_has_no_rights_without_a_policy() {
-    let node = Node::configured(|config| {
-        config.mode = Mode::Production;
-        config.api_tokens = Some(tokens());
-    })
-    .await;
+    let node = in_production("/*=wait").await;
     let mut hello = MockBackend::hello(&["/a"]);
     hello.namespaces[0].events = vec!["own".to_owned()];
     hello.namespaces[0].builtin = true;
@@ -155,7 +139,7 @@ async fn lets_in_by_decision_alone(node: Node, mut barkeeper: MockBackend) {
 
 #[tokio::test]
 async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
-    let node = Node::with_policies(Mode::Development, &[], Duration::from_secs(20)).await;
+    let node = Node::with_policies("development", "", "10s").await;
     let admitting = node.program(&["/club"]).await;
     let hello = Hello {
         name: "barkeeper".to_owned(),
@@ -174,8 +158,7 @@ async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
 
 #[tokio::test]
 async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_connects() {
-    let policies = [("/club", Policy::Builtin)];
-    let node = Node::with_policies(Mode::Development, &policies, Duration::from_secs(20)).await;
+    let node = Node::with_policies("development", "/club=builtin", "10s").await;
     let mut hello = MockBackend::hello(&["/club"]);
     (hello.namespaces[0].admits, hello.namespaces[0].guarded) = (false, true);
     let barkeeper = MockBackend::dial(node.server.api_addr(), hello).await;
@@ -184,7 +167,7 @@ async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_conne
 
 #[tokio::test]
 async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
-    let node = Node::with_policies(Mode::Production, &POLICIES, Duration::from_millis(300)).await;
+    let node = Node::with_policies("production", POLICIES, "300ms").await;
     let mut client = node.client().await;
     client
         .send(r#"40/lab-1,{"identity":"root","data":{"admin":true}}"#)
@@ -204,7 +187,7 @@ async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
 
 #[tokio::test]
 async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
-    let node = Node::with_policies(Mode::Development, &POLICIES, Duration::from_millis(300)).await;
+    let node = Node::with_policies("development", POLICIES, "300ms").await;
     let registration = |name: &str| Registration {
         namespace: name.to_owned(),
         events: vec!["mine".to_owned()],

@@ -14,7 +14,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use parking_lot::Mutex;
 use ring::hmac;
-use roomcast::config::{NamespacePattern, Webhook, WebhookSecret};
 use roomcast::{ServeConfig, Server};
 use roomcast_client::{Args, Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
 use roomcast_proto::engineio::base64;
@@ -148,27 +147,28 @@ struct Stage {
 
 impl Stage {
     async fn set() -> Self {
-        Self::set_for(LIMIT / 2, LIMIT).await
+        Self::set_for(LIMIT).await
     }
 
     /// Starts a node with short webhook timeouts.
     async fn impatient() -> Self {
-        Self::set_for(Duration::from_millis(500), Duration::from_millis(1_500)).await
+        Self::set_for(Duration::from_secs(2)).await
     }
 
-    /// Starts a node with the given attempt timeout and overall deadline.
-    async fn set_for(attempt: Duration, deadline: Duration) -> Self {
+    /// Starts a node with the given deadline for all attempts.
+    async fn set_for(deadline: Duration) -> Self {
         let (application, addr) = Application::start().await;
         let dir = tempfile::tempdir().expect("a directory");
-        let mut config = ServeConfig::single_node(dir.path());
-        config.disk_reserve_bytes = 0;
-        config.webhooks.hooks = vec![Webhook {
-            namespaces: NamespacePattern::parse("/app*").expect("a pattern"),
-            url: format!("http://{addr}/hooks").parse().expect("a URL"),
-        }];
-        config.webhooks.secrets = vec![WebhookSecret(Bytes::from_static(&SECRET))];
-        config.webhooks.timeout = attempt;
-        config.webhooks.deadline = deadline;
+        let secret_file = dir.path().join("secret");
+        let secret = format!("whsec_{}", base64::encode(&SECRET));
+        std::fs::write(&secret_file, secret).expect("written");
+        let config = ServeConfig::single_node(dir.path().join("data")).with([
+            ("disk_reserve_bytes", "0".to_owned()),
+            ("webhooks", format!("/app*=http://{addr}/hooks")),
+            ("webhook_secret_file", secret_file.display().to_string()),
+            ("webhook_deadline", format!("{}ms", deadline.as_millis())),
+        ]);
+        let config = config.expect("valid settings");
         let server = Server::builder(config).start().await.expect("it starts");
         timeout(LIMIT, server.ready()).await.expect("it is ready");
         Self {

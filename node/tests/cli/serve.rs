@@ -102,7 +102,6 @@ fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
     let line = "roomcast serve --config conf/node.toml --initial-cluster 1=127.0.0.1:5000";
     let node = Node::start(dir.path(), line);
 
-    // Released versions created the directory here too.
     assert!(dir.path().join("data/node.json").exists());
     assert!(
         node.log()

@@ -8,11 +8,9 @@
 //! - `json_object`: builds JSON around users' JSON text.
 //! - `costs`: the marker for instruction counts.
 //! - `fuzz`: mutation fuzzing, for tests only.
-//! - `compat`: released items that must be defined in this crate.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub mod compat;
 pub mod costs;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;

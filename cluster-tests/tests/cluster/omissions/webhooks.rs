@@ -28,7 +28,6 @@ async fn start() -> Cluster {
     // An invalid response is retried until the deadline.
     let spec = ClusterSpec::new(1)
         .flag("--webhooks", &hooks)
-        .flag("--webhook-timeout", "3s")
         .flag("--webhook-deadline", "3s");
     Cluster::start(&spec).await.unwrap()
 }

@@ -151,7 +151,7 @@ async fn a_storm_comes_as_few_bounded_diffs_and_lists_in_pages() {
 #[tokio::test]
 async fn a_watcher_that_does_not_read_learns_that_it_has_missed_something() {
     let spec = ClusterSpec::new(3)
-        .flag("--outbox-bytes-max", "128KiB")
+        .env("ROOMCAST_TEST_OUTBOX_BYTES", "128KiB")
         .flag("--ping-interval-ms", NO_PING_MS);
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut writers = Vec::new();

@@ -99,26 +99,9 @@ impl Visit<'_> for Paths {
     }
 }
 
-/// The paths at which `config` re-exports the released types of `config::compat`.
-fn released_configuration() -> Vec<String> {
-    let text = std::fs::read_to_string(root().join("node/src/config/compat/mod.rs")).unwrap();
-    let mut paths = Paths::default();
-    paths.visit_file(&syn::parse_file(&text).unwrap());
-    let names = paths.0.iter().filter_map(|path| path.rsplit_once("::"));
-    let paths: Vec<_> = names.map(|(_, name)| format!("config::{name}")).collect();
-    assert!(paths.iter().any(|path| path == "config::ServeConfig"));
-    paths
-}
-
-/// Whether a path in `module` names an item of a `compat` module, directly or as a re-export.
-fn is_released(module: &str, path: &str, re_exports: &[String]) -> bool {
-    let target = from_crate_root(module, path).unwrap_or_else(|| path.to_owned());
-    path.contains("::compat::") || re_exports.iter().any(|item| is_within(&target, item))
-}
-
 #[test]
 fn a_module_imports_only_from_lower_layers() {
-    let (layers, released) = (layers(), released_configuration());
+    let layers = layers();
     let mut complaints = Vec::new();
     for source in sources().iter().filter(|source| !source.is_test()) {
         let file = &source.path;
@@ -145,10 +128,6 @@ fn a_module_imports_only_from_lower_layers() {
                 if from == module && is_within(&path, to) {
                     complaints.push(format!("{file} must not name {path}: {reason}"));
                 }
-            }
-            if is_released(&inner, &path, &released) && !inner.split("::").any(|it| it == "compat")
-            {
-                complaints.push(format!("{file} must not name the released item {path}"));
             }
             let Some(target) = from_crate_root(&inner, &path) else {
                 continue;

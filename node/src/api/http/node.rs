@@ -12,7 +12,7 @@ use super::error::AdminError;
 use crate::api::messages::BackendReport;
 use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;
-use crate::config::NodeConfig;
+use crate::config::ServeConfig;
 
 /// The node as the API port sees it. It also responds before the node has joined its cluster.
 pub(crate) struct NodeHandle {
@@ -28,7 +28,7 @@ pub(crate) struct NodeHandle {
 
 impl NodeHandle {
     pub(crate) fn new(
-        config: &NodeConfig,
+        config: &ServeConfig,
         tokens: Option<Arc<TokenVerifier>>,
         backends: impl Fn() -> Vec<BackendReport> + Send + Sync + 'static,
     ) -> Self {

@@ -22,12 +22,12 @@ const IGNORED_MAX: usize = 16;
     "the claims of this token expand to more than {} rooms",
     limits::GRANTED_ROOMS_MAX
 )]
-pub struct TooMany;
+pub(crate) struct TooMany;
 
 /// What one client may do in a namespace: the policy's rules with the client's claims substituted,
 /// plus the rights in the token's `rooms` claim.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Grants {
+pub(crate) struct Grants {
     rooms: Table,
     /// Grants by prefix of the room name.
     prefixes: Table,
@@ -246,7 +246,7 @@ impl Grants {
 
     /// Returns the client's rights in a room.
     #[must_use]
-    pub fn rights(&self, room: &str) -> Rights {
+    pub(crate) fn rights(&self, room: &str) -> Rights {
         self.rights_in(Room::Named(room))
     }
 
@@ -293,14 +293,8 @@ impl Grants {
         inherited.try_for_each(|(_, limits)| limits.check_unless_stated(stated, event))
     }
 
-    /// Whether the client may publish to the private rooms of sockets.
-    #[must_use]
-    pub fn reaches_sockets(&self) -> bool {
-        self.sockets.rights.may_send()
-    }
-
     /// Returns the rooms that the client joins automatically.
-    pub fn joined(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn joined(&self) -> impl Iterator<Item = &str> {
         let rooms = self.rooms.iter();
         let joined = rooms.filter(|(_, grant)| grant.rights.contains(Rights::JOINED));
         joined.map(|(room, _)| room.as_str())
@@ -308,7 +302,7 @@ impl Grants {
 
     /// Returns the rooms that the client may be a member of, as exact names and as prefixes.
     #[must_use]
-    pub fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
+    pub(crate) fn may_be_in(&self) -> (Vec<String>, Vec<String>) {
         self.allowing(Rights::JOIN)
     }
 
@@ -333,7 +327,7 @@ impl Grants {
 
     /// Returns the client's rights for display, one entry per room or prefix. The entry of a room
     /// combines all rules that match it.
-    pub fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
+    pub(crate) fn lines(&self) -> impl Iterator<Item = (String, Rights)> {
         let rooms = self.rooms.names();
         let rooms = rooms.map(|room| (room.clone(), self.rights(room)));
         let prefixes = self.prefixes.iter();

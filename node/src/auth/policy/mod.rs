@@ -41,11 +41,11 @@ mod section;
 use std::path::Path;
 
 pub(crate) use explain::Action;
-pub use grants::{Grants, TooMany};
+pub(crate) use grants::{Grants, TooMany};
 pub(crate) use mistakes::has_placeholder;
 pub(crate) use pattern::Room;
 use roomcast_platform::files::text;
-pub use roomcast_types::rights::Rights;
+pub(crate) use roomcast_types::rights::Rights;
 use rooms_claim::RoomsClaim;
 pub(crate) use rule::{EventFacts, EventLimits, SIZE_FORM, Violation, check_event_name};
 use section::Section;
@@ -57,7 +57,7 @@ pub(crate) const EXCLUDED: &str = "the policy file does not admit this client to
 
 /// A parsed policy file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Permissions {
+pub(crate) struct Permissions {
     sections: Vec<Section>,
 }
 
@@ -66,7 +66,7 @@ impl Permissions {
     ///
     /// # Errors
     /// A description of the problem, worded to follow the file's name.
-    pub fn read(path: &Path) -> Result<Self, String> {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
         Self::parse(&text::read(path)?)?.checked()
     }
 
@@ -74,19 +74,19 @@ impl Permissions {
     ///
     /// # Errors
     /// A description of the first problem and its location.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         parse::file(text)
     }
 
     /// Whether a namespace is listed, by name or by pattern.
     #[must_use]
-    pub fn lists(&self, namespace: &str) -> bool {
+    pub(crate) fn lists(&self, namespace: &str) -> bool {
         self.sections.iter().any(|it| it.matches(namespace))
     }
 
     /// Whether a namespace admits clients without a token.
     #[must_use]
-    pub fn takes_guests(&self, namespace: &str) -> bool {
+    pub(crate) fn takes_guests(&self, namespace: &str) -> bool {
         let rules = self.rules(namespace);
         rules.is_some_and(|rules| rules.guests.is_some() && !rules.is_restricted())
     }
@@ -113,7 +113,7 @@ impl Permissions {
     ///
     /// # Errors
     /// [`TooMany`] if the claims expand to too many rooms.
-    pub fn grants(
+    pub(crate) fn grants(
         &self,
         namespace: &str,
         claims: Option<&Claims>,
@@ -144,7 +144,7 @@ impl Permissions {
 
     /// Returns the claims that a namespace's rules refer to and that `claims` lacks.
     #[must_use]
-    pub fn missing(&self, namespace: &str, claims: &Claims) -> Vec<&str> {
+    pub(crate) fn missing(&self, namespace: &str, claims: &Claims) -> Vec<&str> {
         let rules = self.rules(namespace).into_iter();
         let named = rules
             .flat_map(|rules| &rules.authenticated)
@@ -156,7 +156,7 @@ impl Permissions {
     }
 
     /// Returns the namespace names and patterns as written in the file.
-    pub fn namespaces(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.sections.iter().map(|it| it.header.as_str())
     }
 

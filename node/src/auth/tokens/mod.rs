@@ -40,7 +40,7 @@ use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
 use serde_json::Value;
-pub use settings::TokenCookie;
+pub(crate) use settings::TokenCookie;
 pub(crate) use settings::{JwksUrl, JwtSettings, is_safe_source};
 use times::TokenTimes;
 

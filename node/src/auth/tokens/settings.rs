@@ -48,9 +48,9 @@ impl JwtSettings {
 
 /// A cookie that carries a token. The client port removes it from the requests of foreign pages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TokenCookie {
+pub(crate) struct TokenCookie {
     /// The cookie's name.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 #[derive(Clone, PartialEq, Eq)]

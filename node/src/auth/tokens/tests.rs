@@ -14,7 +14,7 @@ use crate::auth::tokens::fetch::find_jwks_uri;
 const ISSUER: &str = "https://a.example/";
 
 fn config() -> JwtSettings {
-    crate::config::NodeConfig::defaults().jwt
+    crate::config::ServeConfig::defaults().jwt
 }
 
 impl TokenVerifier {

@@ -79,11 +79,11 @@ impl Client {
         memory: &Memory,
     ) -> std::io::Result<Self> {
         let needs_tls = config.hooks.iter().any(|hook| https::uses_tls(&hook.url));
-        let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), config.timeout)?;
+        let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), config.timeout())?;
         Ok(Self {
             http,
             secrets,
-            timeout: config.timeout,
+            timeout: config.timeout(),
             running: table::WEBHOOK_REQUESTS.limiter(),
             bodies: Arc::clone(&memory.webhook_responses),
             outages: Arc::clone(&memory.admission.outages),

@@ -81,11 +81,6 @@ impl ApiClient {
         self.call("/v1/add-node", Some(&body)).await
     }
 
-    pub(super) async fn remove_node(&self, id: u64) -> Result<(), OperatorError> {
-        let body = json!({ "id": id });
-        self.call("/v1/remove-node", Some(&body)).await.map(drop)
-    }
-
     pub(super) async fn transfer_leader(&self, group: u64, to: u64) -> Result<(), OperatorError> {
         let body = json!({ "group": group, "to": to });
         self.call("/v1/transfer-leader", Some(&body))

@@ -64,7 +64,7 @@ enum Command {
 
 /// Why `roomcast backup` failed.
 #[derive(Debug, thiserror::Error)]
-pub enum BackupCommandError {
+pub(crate) enum BackupCommandError {
     /// The node is unreachable or rejected the request.
     #[error(transparent)]
     Node(#[from] OperatorError),
@@ -123,15 +123,13 @@ async fn write(args: &Args, target: Target) -> Result<Option<String>, BackupComm
         eprintln!("{contents}");
         return Ok(None);
     };
-    if !args.no_record {
-        match record(&args.client, &written.header).await {
-            // Versions before 0.4.0 keep no record.
-            Ok(()) | Err(OperatorError::Refused { status: 404, .. }) => {}
-            Err(error) => eprintln!(
-                "warning: the backup is complete, but the cluster has not recorded it: {}",
-                printable::lines(&error.to_string())
-            ),
-        }
+    if !args.no_record
+        && let Err(error) = record(&args.client, &written.header).await
+    {
+        eprintln!(
+            "warning: the backup is complete, but the cluster has not recorded it: {}",
+            printable::lines(&error.to_string())
+        );
     }
     let remark = written.remark;
     Ok(Some(format!("{}: {contents}{remark}", path.display())))

@@ -17,9 +17,8 @@ use roomcast_platform::files::credential_lines;
 use roomcast_platform::https::redacted;
 use roomcast_platform::process::EndSignals;
 pub(crate) use round_trip::round_trip;
-pub use tally::Tally;
 use target::CheckFailure;
-pub use target::{CheckError, Target};
+pub(crate) use target::{CheckError, Target};
 pub(crate) use watch::watch;
 
 use crate::config::parse;
@@ -66,7 +65,7 @@ pub(super) struct Args {
 
 /// Why `roomcast check` failed.
 #[derive(Debug, thiserror::Error)]
-pub enum CheckCommandError {
+pub(crate) enum CheckCommandError {
     /// A flag has an invalid value.
     #[error("flag --{flag} {wrong}; expected: {right}")]
     Flag {

@@ -6,36 +6,36 @@ use std::time::Duration;
 
 /// The delivery counts of one client, or their sum over many clients.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// Receiving clients.
-    pub clients: u64,
+    pub(crate) clients: u64,
     /// Events that were published and acknowledged.
-    pub published: u64,
+    pub(crate) published: u64,
     /// Publishes that were retried with the same idempotency key.
-    pub retried: u64,
+    pub(crate) retried: u64,
     /// Events received, summed over all clients.
-    pub received: u64,
+    pub(crate) received: u64,
     /// Events that never arrived.
-    pub lost: u64,
+    pub(crate) lost: u64,
     /// Events that arrived more than once.
-    pub doubled: u64,
+    pub(crate) doubled: u64,
     /// Events that arrived after a later event.
-    pub swapped: u64,
+    pub(crate) swapped: u64,
     /// Disconnects.
-    pub broken: u64,
+    pub(crate) broken: u64,
     /// Reconnects that got a new session instead of recovering the old one.
-    pub anew: u64,
+    pub(crate) anew: u64,
     /// The longest time that a client was disconnected.
-    pub away_max: Duration,
+    pub(crate) away_max: Duration,
     /// Why publishing stopped early.
-    pub failure: Option<String>,
+    pub(crate) failure: Option<String>,
 }
 
 impl Tally {
     /// Whether publishing never failed, and every client recovered its session and received each
     /// event once and in order.
     #[must_use]
-    pub fn is_exact(&self) -> bool {
+    pub(crate) fn is_exact(&self) -> bool {
         let wrong = self.lost + self.doubled + self.swapped + self.anew;
         wrong == 0 && self.published > 0 && self.failure.is_none()
     }

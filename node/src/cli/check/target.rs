@@ -18,20 +18,20 @@ const NO_RESPONSE: &str = "no response to the CONNECT packet";
 
 /// The cluster, namespace and room to check, and the client's credentials.
 #[derive(Debug, Clone)]
-pub struct Target {
+pub(crate) struct Target {
     /// The URL of a node, a load balancer or the public endpoint.
-    pub url: String,
+    pub(crate) url: String,
     /// The namespace, served by the built-in handler.
-    pub namespace: String,
+    pub(crate) namespace: String,
     /// The room that is joined and published to.
-    pub room: String,
+    pub(crate) room: String,
     /// The client token. Without one the client declares its identity, which works in development.
-    pub token: Option<String>,
+    pub(crate) token: Option<String>,
 }
 
 /// A problem that a check found.
 #[derive(Debug, thiserror::Error)]
-pub enum CheckError {
+pub(crate) enum CheckError {
     /// The URL is invalid.
     #[error("flag --url: {0}")]
     Url(#[source] ClientError),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use roomcast_cluster::SETTINGS;
 use roomcast_platform::printable;
 use roomcast_proto::command::Settings;
-use roomcast_state::{Feature, Features};
 use roomcast_types::units::show_duration;
 use serde_json::json;
 
@@ -14,7 +13,7 @@ use super::conflicts;
 use crate::api::http::settings::{PREVIEW_SETTINGS_PATH, PreviewSettings, SettingsPreview};
 use crate::cli::api_client::ApiClient;
 use crate::cli::error::OperatorError;
-use crate::config::{NodeConfig, Permissions, Role};
+use crate::config::{Permissions, Role, ServeConfig};
 
 const DELETED: &str = "deleted; this cannot be undone, because no grace period applies";
 const EVICTED: &str =
@@ -22,7 +21,7 @@ const EVICTED: &str =
 
 pub(super) async fn describe(
     client: &ApiClient,
-    config: &NodeConfig,
+    config: &ServeConfig,
     policy: &Permissions,
 ) -> Result<String, OperatorError> {
     let running = preview(client, &Settings::default()).await?;
@@ -30,7 +29,7 @@ pub(super) async fn describe(
     if proposed == Settings::default() {
         lines.push("no cluster setting would change".to_owned());
     } else {
-        lines.extend(effects(config, &preview(client, &proposed).await?));
+        lines.extend(effects(&preview(client, &proposed).await?));
         if config.role == Role::Gateway {
             lines.push("a gateway proposes changes only on SIGHUP, not at startup".to_owned());
         }
@@ -51,7 +50,7 @@ async fn preview(
 
 /// Returns the values that would change, and a line for each difference. A node proposes only the
 /// keys that changed in its own configuration, and a removed key means its default.
-fn proposal(config: &NodeConfig, running: &SettingsPreview) -> (Settings, Vec<String>) {
+fn proposal(config: &ServeConfig, running: &SettingsPreview) -> (Settings, Vec<String>) {
     let own = config.cluster.to_proto();
     let (mut proposed, mut lines) = (Settings::default(), Vec::new());
     // A gateway's configuration does not replace that of a member, nor the reverse.
@@ -89,21 +88,8 @@ fn or_none(value: &str) -> &str {
     if value.is_empty() { "none" } else { value }
 }
 
-/// What happens to the events that a shorter retention removes before the cluster has grace
-/// periods. The condition is that of `awaits_grace` in `roomcast_cluster`.
-pub(super) fn fate_during_upgrade(config: &NodeConfig) -> &'static str {
-    let level_max = config.raft.feature_level_max;
-    let is_held_back = level_max.is_some_and(|max| !Features::of_level(max).has(Feature::Grace));
-    match is_held_back || config.cluster.retention_grace.is_zero() {
-        true => DELETED,
-        false => "hidden after the upgrade is finished; the node postpones the change until then",
-    }
-}
-
-fn effects(config: &NodeConfig, preview: &SettingsPreview) -> Vec<String> {
-    let features = Features::of_level(preview.feature_level);
+fn effects(preview: &SettingsPreview) -> Vec<String> {
     let expiry = match preview.grace_ms {
-        0 if !features.has(Feature::Grace) => fate_during_upgrade(config).to_owned(),
         0 => DELETED.to_owned(),
         ms => {
             let grace = show_duration(Duration::from_millis(ms));
@@ -173,7 +159,7 @@ mod tests {
                 }],
                 ..SettingsPreview::default()
             };
-            let mut config = NodeConfig::defaults();
+            let mut config = ServeConfig::defaults();
             if let Some(minutes) = minutes {
                 config.cluster.retention = Duration::from_secs(minutes * 60);
                 config.cluster_given.push("retention");
@@ -197,37 +183,12 @@ mod tests {
         let mut preview = SettingsPreview {
             expired: 5,
             evicted: 1,
-            feature_level: Feature::Grace.level(),
             ..SettingsPreview::default()
         };
-        let config = NodeConfig::defaults();
-        assert!(
-            effects(&config, &preview)[0].starts_with("5 events would be deleted; this cannot")
-        );
+        assert!(effects(&preview)[0].starts_with("5 events would be deleted; this cannot"));
         preview.grace_ms = 3_600_000;
-        let lines = effects(&config, &preview);
+        let lines = effects(&preview);
         assert!(lines[0].ends_with("put the settings back within 1h"));
         assert_eq!(lines[1], format!("1 event would be {EVICTED}"));
-    }
-
-    #[test]
-    fn the_configuration_decides_whether_an_expiry_waits_for_the_upgrade() {
-        let preview = SettingsPreview {
-            expired: 5,
-            feature_level: 8,
-            ..SettingsPreview::default()
-        };
-        for (level_max, grace, word) in [
-            (None, 60, "postpones"),
-            (Some(9), 60, "postpones"),
-            (Some(8), 60, "deleted"),
-            (None, 0, "deleted"),
-        ] {
-            let mut config = NodeConfig::defaults();
-            config.raft.feature_level_max = level_max;
-            config.cluster.retention_grace = Duration::from_secs(grace);
-            let lines = effects(&config, &preview);
-            assert!(lines[0].contains(word), "{lines:?}");
-        }
     }
 }

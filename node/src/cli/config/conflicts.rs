@@ -2,10 +2,10 @@
 
 use crate::api::http::settings::SettingsPreview;
 use crate::app::{memory_of, stored_state};
-use crate::config::{NodeConfig, Role};
+use crate::config::{Role, ServeConfig};
 
 /// Returns a warning for each conflict.
-pub(super) fn find(config: &NodeConfig, running: &SettingsPreview) -> Vec<String> {
+pub(super) fn find(config: &ServeConfig, running: &SettingsPreview) -> Vec<String> {
     let mut all = Vec::new();
     let level = running.feature_level;
     if let Some(max) = config.raft.feature_level_max.filter(|max| *max < level) {
@@ -55,7 +55,7 @@ mod tests {
             state_bytes: 120 << 20,
             ..SettingsPreview::default()
         };
-        let mut config = NodeConfig::defaults();
+        let mut config = ServeConfig::defaults();
         (config.role, config.memory_limit) = (Role::All, Some(256 << 20));
         assert!(find(&config, &running).is_empty());
         (config.raft.feature_level_max, config.raft.groups) = (Some(8), 2);

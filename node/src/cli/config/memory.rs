@@ -7,7 +7,7 @@ use roomcast_state::{MemoryDemand, StateBytes};
 use roomcast_types::units::show_mebibytes;
 
 use crate::app::{memory_of, node_limit};
-use crate::config::{NodeConfig, Role};
+use crate::config::{Role, ServeConfig};
 
 /// The suggested limit lets the state grow by this fraction, so that it still passes a later check.
 const GROWTH_DIVISOR: u64 = 8;
@@ -16,7 +16,7 @@ const GROWTH_DIVISOR: u64 = 8;
 const MARGIN_DIVISOR: u64 = 10;
 
 /// Returns the text to print, or the reason why the limit is too low.
-pub(super) async fn check(config: &NodeConfig, tls: &MemberTls) -> Result<String, String> {
+pub(super) async fn check(config: &ServeConfig, tls: &MemberTls) -> Result<String, String> {
     let mut addresses = config.identity.seeds.clone();
     if addresses.is_empty() {
         let members = config.identity.initial_cluster.iter();

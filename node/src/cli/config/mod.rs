@@ -12,14 +12,12 @@ use roomcast_platform::logging::{start_log, with_causes};
 use serde_json::json;
 
 use super::api_client::ApiClient;
-use super::error::OperatorError;
 use super::settings::{SOURCES_HELP, SettingFlags};
 use super::{Failure, print, serve};
-use crate::api::http::NodeReport;
 use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
 use crate::app::logging::warn_about_unknown_variables;
 use crate::app::preflight::Preflight;
-use crate::config::{ApiTokens, KeyFiles, NodeConfig};
+use crate::config::{ApiTokens, KeyFiles, ServeConfig};
 use crate::spelling::parse_switch;
 
 /// The reasons why a node would not work although each setting is valid.
@@ -95,7 +93,7 @@ pub(super) async fn run(args: &Args) -> Result<(), Failure> {
 async fn check(args: &CheckArgs) -> Result<(), Failure> {
     // This validates ROOMCAST_LOG, and shows the warnings that may explain an error.
     start_log()?;
-    let config = NodeConfig::check(args.settings.sources())?;
+    let config = ServeConfig::check(args.settings.sources())?;
     let loaded = Preflight::check(&config).map_err(|errors| {
         let texts: Vec<_> = errors.iter().map(|error| with_causes(error)).collect();
         Unusable(texts.join("\n  "))
@@ -115,26 +113,12 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
     let own_tokens = config.api.tokens.as_ref().and_then(ApiTokens::file);
     let token_file = args.token_file.as_deref().or(own_tokens).map(str::to_owned);
     let client = ApiClient::new(api, args.ca_file.clone(), token_file);
-    let text = match changes::describe(&client, &config, &policy).await {
-        // This is no failure, because the check precedes the upgrade from such a version.
-        Err(OperatorError::Refused { status: 404, .. }) => format!(
-            "WARNING  nothing was compared: {}. If the upgraded node shortens the retention, \
-             events would be {}",
-            too_old(&client).await?,
-            changes::fate_during_upgrade(&config)
-        ),
-        outcome => outcome?,
-    };
+    let text = changes::describe(&client, &config, &policy).await?;
     Ok(print(&text)?)
 }
 
 async fn confirm(client: &ApiClient) -> Result<String, Failure> {
-    let response = match client.post(CONFIRM_SETTINGS_PATH, &json!({})).await {
-        Err(OperatorError::Refused { status: 404, .. }) => {
-            return Err(too_old(client).await?.into());
-        }
-        outcome => outcome?,
-    };
+    let response = client.post(CONFIRM_SETTINGS_PATH, &json!({})).await?;
     let SettingsConfirmed {
         periods, events, ..
     } = client.decode(response)?;
@@ -142,20 +126,4 @@ async fn confirm(client: &ApiClient) -> Result<String, Failure> {
         0 => "no grace period is running".to_owned(),
         _ => format!("grace periods ended: {periods}; events deleted permanently: {events}"),
     })
-}
-
-/// Explains a 404 response. Fails unless the status confirms that the node is too old.
-async fn too_old(client: &ApiClient) -> Result<String, OperatorError> {
-    let NodeReport { version, .. } = client.decode(client.get("/v1/status").await?)?;
-    if !["0.1.", "0.2."].iter().any(|old| version.starts_with(old)) {
-        let message = format!("version {version} has this route; check the proxy in front of it");
-        return Err(OperatorError::Refused {
-            status: 404,
-            message,
-        });
-    }
-    let address = client.address();
-    Ok(format!(
-        "the node at {address} runs an earlier version, without previews and grace periods"
-    ))
 }

@@ -23,9 +23,9 @@ const HALF_CLOSED_MAX: Duration = Duration::from_secs(60);
 
 /// A node behind the load balancer.
 #[derive(Debug)]
-pub struct Backend {
+pub(crate) struct Backend {
     /// The node's client port.
-    pub address: SocketAddr,
+    pub(crate) address: SocketAddr,
     /// The last result of `/readyz`. Nodes that are not ready are still tried, last: if no node is
     /// ready, a node's 503 tells the client more than a closed connection does.
     ready: AtomicBool,
@@ -34,7 +34,7 @@ pub struct Backend {
 impl Backend {
     /// A node that is not known to be ready yet.
     #[must_use]
-    pub const fn new(address: SocketAddr) -> Self {
+    pub(crate) const fn new(address: SocketAddr) -> Self {
         Self {
             address,
             ready: AtomicBool::new(false),
@@ -42,19 +42,19 @@ impl Backend {
     }
 
     /// The last result of the node's `/readyz`.
-    pub fn is_ready(&self) -> bool {
+    pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Relaxed)
     }
 
     /// Records the node's readiness, and returns whether it changed.
-    pub fn set_ready(&self, ready: bool) -> bool {
+    pub(crate) fn set_ready(&self, ready: bool) -> bool {
         self.ready.swap(ready, Ordering::Relaxed) != ready
     }
 }
 
 /// The load balancer. Start it with [`Balancer::run`].
 #[derive(Debug, Clone)]
-pub struct Balancer {
+pub(crate) struct Balancer {
     backends: Arc<[Backend]>,
     /// Counts connections. The next node is this count modulo the number of ready nodes.
     counter: Arc<AtomicUsize>,
@@ -63,7 +63,7 @@ pub struct Balancer {
 impl Balancer {
     /// Creates a load balancer for `backends`.
     #[must_use]
-    pub fn new(backends: Arc<[Backend]>) -> Self {
+    pub(crate) fn new(backends: Arc<[Backend]>) -> Self {
         Self {
             backends,
             counter: Arc::new(AtomicUsize::new(0)),
@@ -71,7 +71,7 @@ impl Balancer {
     }
 
     /// Serves until `stop`, then closes all open connections.
-    pub async fn run(&self, listener: TcpListener, stop: CancellationToken) {
+    pub(crate) async fn run(&self, listener: TcpListener, stop: CancellationToken) {
         let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         let connections = TaskTracker::new();
         let accepting = async {

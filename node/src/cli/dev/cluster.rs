@@ -33,7 +33,7 @@ const EVENTS_MAX: usize = 64;
 
 /// Why a development cluster failed.
 #[derive(Debug, thiserror::Error)]
-pub enum DevError {
+pub(crate) enum DevError {
     /// Some of the cluster's ports are in use.
     #[error(
         "these ports are in use; free them or choose another --port:\n  {}", .0.join("\n  ")
@@ -132,11 +132,11 @@ async fn logins(
         })?),
         None => None,
     };
-    let (cluster, page_dir) = (plan.balancer, config.page_dir.clone());
+    let (cluster, bundle_dir) = (plan.balancer, config.client_bundle_dir.clone());
     let (files, stop) = (Files::in_dir(&config.data_dir), stop.graceful.clone());
     Ok(async move {
         let Some(listener) = listener else { return };
-        if let Err(error) = login::serve(listener, cluster, files, page_dir, stop).await {
+        if let Err(error) = login::serve(listener, cluster, files, bundle_dir, stop).await {
             print_line(&format!("the login server failed: {error}"));
         }
     })

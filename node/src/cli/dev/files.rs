@@ -1,6 +1,5 @@
 //! Creates the cluster secret of `roomcast dev`, and the files of its production mode.
 
-use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
@@ -18,19 +17,6 @@ const API_TOKENS_FILE: &str = "api-tokens";
 /// The policy file, in the data directory.
 const POLICY_FILE: &str = "policy.toml";
 const POLICY: &str = include_str!("../../../demo/chat/policy.toml");
-/// Earlier versions wrote one of these comments, followed by [`OLD_RULES`].
-const OLD_COMMENTS: [&str; 2] = [
-    "# Who may do what in which rooms; what is not listed is forbidden.\n\
-     # Change it while it runs: the nodes read it again.\n",
-    "# Permissions per room. Anything that is not listed is denied.\n\
-     # The nodes reload this file when it changes.\n",
-];
-const OLD_RULES: &str = r#"["/"]
-"lobby"      = "join publish members history"
-"tea-*"      = "join publish members history"
-"news"       = "join history"
-"user:{sub}" = "joined publish members history"
-"#;
 
 /// The files of production mode. They are created once, and the user may edit them afterwards.
 #[derive(Debug, Clone)]
@@ -49,15 +35,12 @@ impl Files {
         }
     }
 
-    /// Creates the files that do not exist yet, and upgrades an unedited policy file.
+    /// Creates the files that do not exist yet.
     pub(super) fn make(&self) -> io::Result<()> {
         let secret = [(); 2].map(|()| base64::encode(&Entropy::from_os().pid().0));
         make(&self.secret, &format!("{}\n", secret.concat()))?;
         let token = u128::from_be_bytes(Entropy::from_os().pid().0);
         make(&self.api_tokens, &format!("dev all {token:032x}\n"))?;
-        if fs::read_to_string(&self.policy).is_ok_and(|text| is_old_default(&text)) {
-            fs::remove_file(&self.policy)?;
-        }
         make(&self.policy, POLICY)
     }
 }
@@ -76,30 +59,20 @@ fn make(path: &Path, text: &str) -> io::Result<()> {
     }
 }
 
-fn is_old_default(policy: &str) -> bool {
-    let comment = policy.strip_suffix(OLD_RULES);
-    comment.is_some_and(|comment| OLD_COMMENTS.contains(&comment))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unedited_policy_is_upgraded() {
+    fn an_edited_policy_is_kept() {
         let dir = tempfile::tempdir().unwrap();
         let files = Files::in_dir(dir.path());
-        let after_start = |policy: &str| {
-            fs::write(&files.policy, policy).unwrap();
+        let after_start = || {
             files.make().unwrap();
-            fs::read_to_string(&files.policy).unwrap()
+            std::fs::read_to_string(&files.policy).unwrap()
         };
-        for comment in OLD_COMMENTS {
-            let old = format!("{comment}{OLD_RULES}");
-            assert_eq!(after_start(&old), POLICY);
-            for edited in [old.replace("news", "sport"), format!("# Mine\n{old}")] {
-                assert_eq!(after_start(&edited), edited);
-            }
-        }
+        assert_eq!(after_start(), POLICY);
+        std::fs::write(&files.policy, "# Mine").unwrap();
+        assert_eq!(after_start(), "# Mine");
     }
 }

@@ -38,10 +38,10 @@ pub(super) async fn serve(
     listener: TcpListener,
     cluster: SocketAddr,
     files: Files,
-    page_dir: Option<PathBuf>,
+    bundle_dir: Option<PathBuf>,
     stop: CancellationToken,
 ) -> io::Result<()> {
-    let page = app::chat_page(page_dir, cluster);
+    let page = app::chat_page(bundle_dir, cluster);
     let logins = Router::new()
         .route("/login", post(login))
         .route("/direct", post(direct));

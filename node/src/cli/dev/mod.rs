@@ -20,17 +20,14 @@ mod login;
 mod plan;
 mod supervisor;
 
-pub use balancer::{Backend, Balancer};
 use clap::{Arg, ArgAction};
-pub use cluster::DevError;
 pub(crate) use cluster::run_cluster;
 use roomcast_platform::logging::start_log;
 use roomcast_platform::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
-use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
-use crate::config::{DevSettings, Warning, is_passed};
+use crate::config::{DEV_DATA_DIR, DevSettings, FILE_KEY, KEYS, Key, Section, Warning, is_passed};
 
 /// Run a development cluster and a load balancer on this machine
 #[derive(Debug, clap::Args)]
@@ -43,16 +40,16 @@ pub(super) struct Args {
 fn flags() -> Vec<Arg> {
     let heading = Section::Dev.heading();
     let data_dir = Key {
-        default: Some("roomcast-data/dev"),
-        ..*settings::key("data-dir")
+        default: Some(DEV_DATA_DIR.to_owned()),
+        ..Key::known("data-dir").clone()
     };
     let mode = Key {
-        default: Some("development"),
+        default: Some("development".to_owned()),
         help: "Access mode of the nodes: development allows everything; production requires \
             tokens, which the demo page gets from a mock login server",
-        ..*settings::key("mode")
+        ..Key::known("mode").clone()
     };
-    let own = [&data_dir, settings::key("page-dir"), &mode];
+    let own = [&data_dir, &mode];
     let shared = KEYS
         .iter()
         .filter(|key| key.section == Section::Dev || is_passed(key.flag));

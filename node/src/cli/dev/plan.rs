@@ -173,27 +173,21 @@ fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String
         ("initial-cluster", cluster.to_owned()),
         ("config", secret.display().to_string()),
     ];
-    match (config.mode, &config.page_dir) {
-        (Mode::Production, _) => {
-            let files = Files::in_dir(&config.data_dir);
-            let origins = page_origins(config.bind, config.port + LOGIN_PORT);
-            flags.push(("jwt-secret-file", files.secret.display().to_string()));
-            flags.push(("policy-file", files.policy.display().to_string()));
-            flags.push(("jwt-audience", AUDIENCE.to_owned()));
-            if !is_passed("api-token-file") {
-                flags.push(("api-token-file", files.api_tokens.display().to_string()));
-            }
-            if !is_passed("cors-origins") {
-                flags.push(("cors-origins", origins));
-            }
-            if !is_passed("retention") {
-                flags.push(("retention", CHAT_RETENTION.to_owned()));
-            }
+    if config.mode == Mode::Production {
+        let files = Files::in_dir(&config.data_dir);
+        let origins = page_origins(config.bind, config.port + LOGIN_PORT);
+        flags.push(("jwt-secret-file", files.secret.display().to_string()));
+        flags.push(("policy-file", files.policy.display().to_string()));
+        flags.push(("jwt-audience", AUDIENCE.to_owned()));
+        if !is_passed("api-token-file") {
+            flags.push(("api-token-file", files.api_tokens.display().to_string()));
         }
-        (Mode::Development, Some(page_dir)) => {
-            flags.push(("page-dir", page_dir.display().to_string()));
+        if !is_passed("cors-origins") {
+            flags.push(("cors-origins", origins));
         }
-        (Mode::Development, None) => {}
+        if !is_passed("retention") {
+            flags.push(("retention", CHAT_RETENTION.to_owned()));
+        }
     }
     if !is_passed("drain-timeout") {
         flags.push(("drain-timeout", DRAIN_TIMEOUT.to_owned()));
@@ -227,7 +221,7 @@ mod tests {
             port,
             bind: LOCAL,
             data_dir: "it's data".into(),
-            page_dir: None,
+            client_bundle_dir: None,
             mode: Mode::Development,
             restart: None,
             passed: vec![("retention", "3m".to_owned())],

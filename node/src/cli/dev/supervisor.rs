@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::NodePlan;
-use crate::config::keys::{FILE_KEY, KEYS};
+use crate::config::{FILE_KEY, KEYS};
 
 /// How long a child may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -128,7 +128,7 @@ impl Supervisor {
             .append(true)
             .open(&self.plan.log)?;
         let mut command = Command::new(&self.program);
-        for key in KEYS.iter().chain([&FILE_KEY]) {
+        for key in KEYS.iter().chain([&*FILE_KEY]) {
             command.env_remove(key.variable());
         }
         command

@@ -50,18 +50,13 @@ impl Revocation {
         let seconds = self
             .expires_in_s
             .clamp(1, limits::REVOCATION_KEPT_MAX.as_secs());
-        let kept = format!("{seconds}s");
-        let mut body = json!({ "identity": self.identity, "token": self.token, "for": kept });
-        let inexact = body.clone();
-        body["issued_through"] = self.issued_through.into();
-        match cell.post("/v1/revoke", &body).await {
-            // Version 0.3.0 rejects the field, and can only revoke all earlier tokens.
-            Err(OperatorError::Refused { status: 400, .. }) => {
-                cell.post("/v1/revoke", &inexact).await
-            }
-            result => result,
-        }
-        .map(drop)
+        let body = json!({
+            "identity": self.identity,
+            "token": self.token,
+            "issued_through": self.issued_through,
+            "for": format!("{seconds}s"),
+        });
+        cell.post("/v1/revoke", &body).await.map(drop)
     }
 
     async fn lift(&self, cell: &ApiClient) -> Result<(), OperatorError> {

@@ -98,7 +98,6 @@ async fn fetch(args: &Args, usage: &mut UsageReader) -> Result<StatusOutput, Ope
     let client = &args.client;
     let mut path = "/v1/status?".to_owned();
     if args.hash {
-        // Sent only on request, because older nodes do not know this parameter.
         path.push_str("hash=true&");
     }
     if let Some(namespace) = &args.namespace {

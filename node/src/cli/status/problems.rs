@@ -27,8 +27,8 @@ pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
     }
     match all.problems.iter().map(|problem| problem.level).min() {
         Some(Level::Error) => EXIT_ERROR,
-        None if all.unreached.is_empty() => 0,
-        Some(Level::Warning) | None => EXIT_WARNING,
+        None => 0,
+        Some(Level::Warning) => EXIT_WARNING,
     }
 }
 
@@ -40,20 +40,13 @@ pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String 
         Err(error) => return format!("WARNING  the cluster's problems are unknown: {error}\n"),
     };
     let mut text = String::new();
-    if all.problems.is_empty() && all.unreached.is_empty() {
+    if all.problems.is_empty() {
         text.push_str("all is well\n");
     }
     for problem in &all.problems {
         match problem.caused_by {
             None => root_cause(&mut text, problem, &all.hosts),
             Some(_) => consequence(&mut text, problem),
-        }
-    }
-    // An earlier version does not list a node that it could not reach as a problem.
-    for missing in &all.unreached {
-        let why = &missing.message;
-        if !all.problems.iter().any(|of| of.details.contains(why)) {
-            push(&mut text, format_args!("WARNING  {why}\n"));
         }
     }
     for warning in &all.config_warnings {
@@ -163,15 +156,10 @@ mod tests {
     }
 
     #[test]
-    fn all_is_well_only_when_every_node_has_responded() {
+    fn all_is_well_only_when_the_problems_are_known() {
         assert_eq!(
             shown(json!({ "problems": [] })),
             ("all is well\n".into(), 0)
-        );
-        let unreached = json!([{ "node": 9, "message": "node 9 does not answer" }]);
-        assert_eq!(
-            shown(json!({ "problems": [], "unreached": unreached })),
-            ("WARNING  node 9 does not answer\n".into(), 3)
         );
         let (status, message) = (401, "no token".to_owned());
         let text = format_problems(Err(&OperatorError::Refused { status, message }));

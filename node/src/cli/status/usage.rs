@@ -1,4 +1,4 @@
-//! Reads each node's uptime and resources from `/v1/series`, which all releases serve.
+//! Reads each node's uptime and resources from `/v1/series`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -129,11 +129,9 @@ fn state(members: &[&Usage]) -> Option<String> {
 
 /// Describes the newest backup that any member has recorded.
 fn backup(members: &[&Usage]) -> Option<String> {
-    // An older version lacks the key, and cannot tell whether there is a backup.
-    let informed = members.iter().filter(|it| it.now.contains_key(BACKUP_AGE));
     let age = |it: &Usage| it.value(BACKUP_AGE).unwrap_or(f64::INFINITY);
     let is_overdue = |it: &Usage| it.value("backup_overdue") == Some(1.0);
-    let newest = informed.min_by(|a, b| {
+    let newest = members.iter().min_by(|a, b| {
         let order = age(a).total_cmp(&age(b));
         order.then(is_overdue(b).cmp(&is_overdue(a)))
     })?;
@@ -183,17 +181,17 @@ mod tests {
     #[test]
     fn the_newest_backup_of_any_member_is_shown() {
         let of = |age: Option<u64>, late: u8| json!({ BACKUP_AGE: age, "backup_overdue": late });
-        let (none, missing, older_version) = (of(None, 0), of(None, 1), json!({}));
+        let (none, missing) = (of(None, 0), of(None, 1));
         let (old, new) = (of(Some(200_000), 1), of(Some(600), 0));
         for (members, expected) in [
-            (&[&missing, &old, &new, &older_version][..], "10 min ago"),
+            (&[&missing, &old, &new][..], "10 min ago"),
             (&[&none, &old], "2 days ago, overdue"),
-            (&[&older_version, &none], "none recorded"),
+            (&[&none], "none recorded"),
             (&[&none, &missing], "none recorded, overdue"),
         ] {
             let expected = format!("last good backup: {expected}");
             assert_eq!(described(backup, members), Some(expected));
         }
-        assert_eq!(described(backup, &[&older_version]), None);
+        assert_eq!(described(backup, &[]), None);
     }
 }

@@ -3,8 +3,9 @@
 use clap::{Arg, Command};
 
 use crate::cli::command;
+use crate::cli::settings::OFF_IN_DEVELOPMENT;
 use crate::cli::text::push;
-use crate::config::keys::{FILE_KEY, KEYS, Key, Section};
+use crate::config::{FILE_KEY, KEYS, Key, Section};
 use crate::testing::check_generated;
 
 /// The rest of a page after this line is generated.
@@ -20,8 +21,8 @@ fn the_configuration_reference_has_every_setting() {
             &mut page,
             format_args!("\n## {heading}\n\n{introduction}\n\n"),
         );
-        page += "| file key | flag and variable | default | commands | description |\n";
-        page += "|---|---|---|---|---|\n";
+        page += "| file key | flag and variable | default | range | commands | description |\n";
+        page += "|---|---|---|---|---|---|\n";
         for key in KEYS.iter().filter(|key| key.section == section) {
             page += &setting_row(key, &command);
         }
@@ -54,7 +55,7 @@ fn help_text_becomes_valid_markdown() {
 
 fn describe(section: Section) -> (&'static str, &'static str) {
     match section {
-        Section::Node => (
+        Section::Node | Section::Test => (
             "Node settings",
             "These keys go at the top of the file, before the first table. They are not \
              replicated.",
@@ -87,13 +88,17 @@ fn setting_row(key: &Key, command: &Command) -> String {
         false => ("No flag".to_owned(), vec!["serve"]),
     };
     let (help, default) = take_note(key.help, "default");
-    let default = key.default.map(code).or(default.as_deref().map(markdown));
+    let development = key.is_off_in_development.then_some(OFF_IN_DEVELOPMENT);
+    let literal = |text| code(text) + development.unwrap_or_default();
+    let literal = key.default.as_deref().map(literal);
+    let default = literal.or(default.as_deref().map(markdown));
     format!(
-        "| `{}` | {}<br>`{}` | {} | {} | {}. |\n",
+        "| `{}` | {}<br>`{}` | {} | {} | {} | {}. |\n",
         key.path(),
         flag,
         key.variable(),
         default.unwrap_or_default(),
+        key.range.as_deref().unwrap_or_default(),
         readers.join(", "),
         markdown(&help),
     )
@@ -182,6 +187,8 @@ fn option_row(arg: &Arg) -> String {
     let (help, _) = take_note(&arg.get_help().unwrap().to_string(), "file");
     let (help, variable) = take_note(&help, "env");
     let (help, default) = take_note(&help, "default");
+    let (help, range) = take_note(&help, "range");
+    let help = range.map_or(help.clone(), |range| format!("{help}. Range: {range}"));
     let variable = variable.or(arg.get_env().map(|name| name.display().to_string()));
     let variable = variable.map(|name| format!("<br>`{name}`"));
     let literal = arg.get_default_values().first().filter(|_| value.is_some());

@@ -11,7 +11,7 @@ use super::polling::{answer, begin, begin_get, get, post, reply};
 use super::upgrade::{expect_closed, hear, probed, say, upgraded, websocket};
 use super::*;
 use crate::client_port::Addresses;
-use crate::config::{CountedAddresses, NodeConfig, RatesSection, ServeConfig};
+use crate::config::{CountedAddresses, RatesSection, ServeConfig};
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;
 const BAD_REQUEST: &str = r#"{"code":3,"message":"Bad request"}"#;
@@ -273,7 +273,7 @@ async fn an_address_over_its_limit_gets_429_even_from_a_full_node() {
     let rates = RatesSection {
         counted_addresses: CountedAddresses::All,
         sessions_per_address: Some(2),
-        ..NodeConfig::from(ServeConfig::single_node("")).rates
+        ..ServeConfig::single_node("").rates
     };
     let addresses = Addresses::from(&rates);
     let _taken = [(); 2].map(|()| addresses.session([127, 0, 0, 1].into()).unwrap());

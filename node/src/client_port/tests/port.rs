@@ -4,7 +4,7 @@ use roomcast_platform::memory::Memory;
 
 use super::*;
 use crate::client_port::Addresses;
-use crate::config::{CountedAddresses, NodeConfig, RatesSection};
+use crate::config::{CountedAddresses, RatesSection, ServeConfig};
 
 /// Unknown query parameters are stored with the handshake.
 #[tokio::test]
@@ -407,7 +407,7 @@ async fn only_a_counted_address_is_limited_to_a_share_of_the_connections() {
             addresses: Addresses::from(&RatesSection {
                 counted_addresses,
                 sessions_per_address: Some(100),
-                ..NodeConfig::defaults().rates
+                ..ServeConfig::defaults().rates
             }),
             ..HttpSettings::standard()
         });

@@ -111,10 +111,9 @@ async fn only_the_polling_handshake_sets_the_cookie() {
 
 const GOOD: &str = "http://good.example";
 
-fn from_origin(cors: Cors, max_age_s: Option<u64>) -> ClientPort {
+fn from_origin(cors: Cors) -> ClientPort {
     port_with_http(HttpSettings {
         cors,
-        cors_max_age: max_age_s.map(Duration::from_secs),
         ..HttpSettings::standard()
     })
 }
@@ -147,7 +146,7 @@ async fn listed_origins_are_allowed_with_credentials() {
         HeaderValue::from_static(GOOD),
         HeaderValue::from_static("http://two.example"),
     ];
-    let port = from_origin(Cors::Listed(origins), Some(600));
+    let port = from_origin(Cors::Listed(origins));
     let credentials = "access-control-allow-credentials: true";
     for line in [
         format!("GET {POLLING}"),
@@ -166,8 +165,7 @@ async fn listed_origins_are_allowed_with_credentials() {
         }
     }
     let preflight = format!("OPTIONS {POLLING}");
-    let common = "access-control-max-age: 600 | vary: access-control-request-headers | \
-        vary: origin";
+    let common = "vary: access-control-request-headers | vary: origin";
     let (status, good) = said_to(&port, &preflight, Some(GOOD)).await;
     assert_eq!(status, "204");
     assert_eq!(
@@ -187,7 +185,7 @@ async fn listed_origins_are_allowed_with_credentials() {
 
 #[tokio::test]
 async fn wildcard_cors_omits_credentials_and_disabled_cors_sends_no_headers() {
-    let port = from_origin(Cors::Anonymous, None);
+    let port = from_origin(Cors::Anonymous);
     let star = "access-control-allow-origin: *";
     let (_, said) = said_to(&port, &format!("GET {POLLING}"), Some(GOOD)).await;
     assert_eq!(said, star);
@@ -200,7 +198,7 @@ async fn wildcard_cors_omits_credentials_and_disabled_cors_sends_no_headers() {
              vary: access-control-request-headers"
         )
     );
-    let port = from_origin(Cors::Off, None);
+    let port = from_origin(Cors::Off);
     let (status, said) = said_to(&port, &format!("GET {POLLING}"), Some(GOOD)).await;
     assert_eq!((status.as_str(), said.as_str()), ("200", ""));
     let (status, body, head) = ask(&port, &format!("OPTIONS {POLLING}"), "Host: a\r\n").await;

@@ -250,7 +250,7 @@ async fn unknown_paths_get_404() {
 }
 
 /// A preflight request receives 204. Listed origins are allowed with credentials, and `*` allows
-/// any origin without credentials. CORS can also be turned off (`cors_origins`, `cors_max_age`).
+/// any origin without credentials. CORS can also be turned off (`cors_origins`).
 #[tokio::test]
 async fn the_preflight_response_matches_the_expected_bytes() {
     let port = port_with_http(HttpSettings {

@@ -1,13 +1,13 @@
 //! Tests the syntax of issuers and audiences, and the keys that depend on each other.
 
 use super::*;
-use crate::config::{NodeConfig, ServeConfig, Sources};
+use crate::config::{ServeConfig, Sources};
 
 fn check(flags: &[(&'static str, &str)]) -> Result<JwtSettings, String> {
     serve(flags).map(|config| config.jwt)
 }
 
-fn serve(flags: &[(&'static str, &str)]) -> Result<NodeConfig, String> {
+fn serve(flags: &[(&'static str, &str)]) -> Result<ServeConfig, String> {
     let node = [
         ("node-id", "1"),
         ("data-dir", "roomcast-test-data"),
@@ -15,7 +15,7 @@ fn serve(flags: &[(&'static str, &str)]) -> Result<NodeConfig, String> {
     ];
     let flags = node.iter().chain(flags);
     let flags: Vec<_> = flags.map(|(k, v)| (*k, (*v).to_owned())).collect();
-    let config = NodeConfig::check(Sources::collect(&flags, &|_| None));
+    let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
     config.map_err(|errors| errors.to_string())
 }
 
@@ -127,7 +127,6 @@ fn neither_errors_nor_debug_output_show_the_credentials_of_a_url() {
             ("webhooks", &format!("/={url}?code=hunter2")),
         ]);
         assert_eq!(config.is_ok(), is_valid);
-        let config = (config.clone().map(ServeConfig::from), config);
         assert!(!format!("{config:?}").contains("hunter2"), "{config:?}");
     }
 }

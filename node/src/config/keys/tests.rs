@@ -1,6 +1,6 @@
 use std::path::{Path, PathBuf};
 
-use super::*;
+use crate::config::{KEYS, Key};
 
 #[test]
 fn names_are_unique_and_derived_from_the_flag() {
@@ -40,8 +40,6 @@ fn every_value_of_the_configuration_is_read_by_something() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut sources = Vec::new();
     read_sources(&root, &mut sources);
-    // The conversion copies every released field, which is not a use.
-    sources.retain(|(path, _)| !path.starts_with(root.join("config/compat")));
     // This file describes unknown variables, not settings.
     sources.retain(|(path, _)| *path != root.join("config/variables.rs"));
     let places = ["config", "auth/tokens/settings.rs"].map(|place| root.join(place));
@@ -49,13 +47,18 @@ fn every_value_of_the_configuration_is_read_by_something() {
     let configuration = sources.iter().filter(|(path, _)| is_config(path));
     let lines = configuration.flat_map(|(_, text)| text.lines());
     let fields = lines.filter_map(|line| {
-        let (_, field) = line.strip_prefix("    pub")?.split_once(' ')?;
+        let of_row = line.split_once("\" => ");
+        let (_, field) = of_row.or_else(|| line.strip_prefix("    pub")?.split_once(' '))?;
         let (name, _) = field.split_once(": ")?;
-        let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
+        let fits = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_';
+        let is_name = name.bytes().all(fits);
         is_name.then_some(name)
     });
     let fields: Vec<&str> = fields.collect();
-    assert!(fields.len() > 50, "the fields are not found: {fields:?}");
+    assert!(
+        fields.len() > KEYS.len(),
+        "the fields are not found: {fields:?}"
+    );
     let is_read = |name: &str| {
         let read = format!(".{name}");
         let ends = |rest: &str| !rest.starts_with(|c: char| c.is_alphanumeric() || c == '_');

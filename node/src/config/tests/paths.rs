@@ -13,19 +13,17 @@ fn collect(dir: &Path, text: &str, flags: Pairs<'_>) -> Sources {
     Sources::collect(&flags, &|_| None)
 }
 
-fn serve(dir: &Path, text: &str) -> Result<NodeConfig, String> {
+fn serve(dir: &Path, text: &str) -> Result<ServeConfig, String> {
     let text = format!("node_id = 1\ninitial_cluster = \"1=127.0.0.1:1\"\n{text}");
-    NodeConfig::check(collect(dir, &text, &[])).map_err(|errors| errors.to_string())
+    ServeConfig::check(collect(dir, &text, &[])).map_err(|errors| errors.to_string())
 }
 
 #[test]
-fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_directory() {
+fn the_paths_of_the_file_are_relative_to_it_except_for_the_data_directory() {
     let dir = tempfile::tempdir().unwrap();
-    for name in ["only-beside", "Cargo.toml"] {
-        std::fs::write(dir.path().join(name), "").unwrap();
-    }
-    let beside = dir.path().join("only-beside");
-    for key in keys::KEYS {
+    // It exists only in the working directory.
+    let beside = dir.path().join("Cargo.toml");
+    for key in KEYS.iter().filter(|key| key.section != Section::Test) {
         let is_named_like_a_path = key.flag.ends_with("-file") || key.flag.ends_with("-dir");
         assert_eq!(key.is_path(), is_named_like_a_path, "{}", key.flag);
         let resolved = |name: &str, flags: Pairs<'_>| {
@@ -34,32 +32,14 @@ fn paths_are_relative_to_the_config_file_unless_they_exist_in_the_working_direct
         };
         let expected = match key.is_path() && key.flag != "data-dir" {
             true => beside.to_str().unwrap(),
-            false => "only-beside",
+            false => "Cargo.toml",
         };
-        assert_eq!(resolved("only-beside", &[]), expected, "{}", key.flag);
-        for unchanged in ["Cargo.toml", "nowhere", ""] {
+        assert_eq!(resolved("Cargo.toml", &[]), expected, "{}", key.flag);
+        for unchanged in ["/absolute", ""] {
             assert_eq!(resolved(unchanged, &[]), unchanged, "{}", key.flag);
         }
-        let flag = [(key.flag, "only-beside")];
-        assert_eq!(resolved("only-beside", &flag), "only-beside");
+        assert_eq!(resolved("a", &[(key.flag, "b")]), "b");
     }
-}
-
-#[test]
-fn a_path_that_names_two_files_is_an_error() {
-    let dir = tempfile::tempdir().unwrap();
-    let text = "data_dir = \"src\"\nmode = \"development\"\npage_dir = \"demo\"\n";
-    let beside = dir.path().join("demo");
-
-    std::os::unix::fs::symlink(std::path::absolute("demo").unwrap(), &beside).unwrap();
-    serve(dir.path(), text).unwrap();
-
-    std::fs::remove_file(&beside).unwrap();
-    std::fs::create_dir(&beside).unwrap();
-    let error = serve(dir.path(), text).unwrap_err();
-    assert!(error.contains(beside.to_str().unwrap()), "{error}");
-    let errors = DevSettings::check(collect(dir.path(), text, &[])).unwrap_err();
-    assert_eq!(errors.0[0].key, "page_dir");
 }
 
 #[test]
@@ -82,12 +62,12 @@ fn the_node_watches_the_files_that_were_found() {
 }
 
 #[test]
-fn the_error_for_a_missing_file_names_both_places() {
+fn the_error_for_a_missing_file_names_its_whole_path() {
     let dir = tempfile::tempdir().unwrap();
     let error = serve(dir.path(), "data_dir = \"new\"\npolicy_file = \"nowhere\"").unwrap_err();
     let beside = dir.path().join("nowhere");
-    let places = format!("; tried the working directory and `{}`;", beside.display());
-    assert!(error.contains(&places), "{error}");
+    let words = format!("`{}` cannot be read", beside.display());
+    assert!(error.contains(&words), "{error}");
 }
 
 #[test]

@@ -3,8 +3,7 @@
 use roomcast_cluster::SETTINGS;
 use roomcast_proto::command::Settings;
 
-use crate::config::keys::{KEYS, Section};
-use crate::config::{NodeConfig, Sources};
+use crate::config::{KEYS, Section, ServeConfig, Sources};
 
 fn settings(flags: &[(&'static str, &str)]) -> Settings {
     let node = [
@@ -16,7 +15,7 @@ fn settings(flags: &[(&'static str, &str)]) -> Settings {
     let all: Vec<_> = all
         .map(|(flag, text)| (*flag, (*text).to_owned()))
         .collect();
-    let config = NodeConfig::check(Sources::collect(&all, &|_| None)).unwrap();
+    let config = ServeConfig::check(Sources::collect(&all, &|_| None)).unwrap();
     config.cluster.to_proto()
 }
 
@@ -26,10 +25,11 @@ fn every_cluster_key_is_a_replicated_setting_with_the_same_default() {
     let defaults = settings(&[]);
     let shown: Vec<_> = SETTINGS
         .iter()
+        .filter(|setting| setting.flag != "room-name-bytes-max")
         .map(|setting| (setting.flag, setting.text(&defaults)))
         .collect();
     let expected: Vec<_> = keys
-        .map(|key| (key.flag, key.default.unwrap_or_default().to_owned()))
+        .map(|key| (key.flag, key.default.clone().unwrap_or_default()))
         .collect();
     assert_eq!(shown, expected);
 }

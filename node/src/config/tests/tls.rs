@@ -37,8 +37,8 @@ fn the_secret_is_a_list_in_the_file_or_a_variable_and_is_never_shown() {
     let both = format!("{new},{old}");
     let in_file = check(&with(&[]), &[], &format!("secret = [{new:?}, {old:?}]")).unwrap();
     let in_variable = check(&with(&[]), &[("ROOMCAST_SECRET", &both)], "").unwrap();
-    assert_eq!(in_file.secret, both.parse().ok());
-    assert_eq!(in_variable.secret, in_file.secret);
+    assert_eq!(in_file.tls.secret, both.parse().ok());
+    assert_eq!(in_variable.tls.secret, in_file.tls.secret);
     let sources = Sources::collect(&[], &|_| Some(both.clone().into()));
     let error = only_error(&[], &[("ROOMCAST_SECRET", &format!("{new},short"))], "");
     let shown = format!("{in_file:?} {:?} {error}", sources.get("secret"));

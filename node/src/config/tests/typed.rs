@@ -55,9 +55,7 @@ fn an_invalid_value_causes_no_errors_for_other_keys() {
     for (problem, other) in [
         (("node-id", "0"), ("initial-cluster", "2=a:1")),
         (("client-addr", "x"), ("api-addr", "127.0.0.1:3000")),
-        (("mode", "dev"), ("page-dir", "src")),
         (("mode", "dev"), ("webhooks", "/a=http://a")),
-        (("webhook-deadline", "x"), ("webhook-timeout", "45s")),
     ] {
         let message = only_error(&[problem, other], &[], "");
         let flag = format!("(flag --{}) ", problem.0);

@@ -9,7 +9,6 @@ data-dir | Cargo.toml/x | `Cargo.toml` is not a directory =>
 memory-limit | 100MiB | `100MiB` is out of range => 128MiB to
 backup-max-age | 367d | `367d` is out of range => 1s to 366d
 disk-reserve-bytes | much | `much` is not a valid size =>
-snapshot-every-entries | 10 | `10` is out of range => 100 to
 transfer-bytes-per-second | 100KiB | `100KiB` is out of range => 1MiB to
 client-addr | 3001 | `3001` is not a valid listen address => IP:PORT
 api-addr | a.example:1 | `a.example:1` is not a valid listen address =>
@@ -33,12 +32,10 @@ mode | test | `test` is not a valid mode => production or development
 policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file with a table
 policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
     with
-page-dir | nowhere | `nowhere` is not a directory => an existing
-page-dir | src | is only allowed in development mode => page-dir unset
 retention | 10 | `10` is not a valid duration => a number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
-retention-min | 366d | `366d` is out of range => 1s to 365d
-retention-grace | 367d | `367d` is out of range => 0ms to 366d
+retention-min | 366d | `366d` is out of range => off, or 1s to 365d
+retention-grace | 367d | `367d` is out of range => off, or 0ms to 366d
 retention-by-room | /#a | has `/#a` without a retention => NAMESPACE#ROOM=TIME
 retention-by-namespace | /a | has `/a` without a duration => NAME=TIME or NAME=TIME/MIN
 retention-bytes | 1 | `1B` is out of range => 1KiB to 1024GiB
@@ -49,7 +46,6 @@ keys-max | 0 | `0` is out of range => 1 to 10000000
 event-bytes-max | 5MB | `5MB` is out of range => 1KiB to 4MB
 event-bytes-max | 1 m | `1 m` is not a valid size => a number
 rooms-per-socket-max | 0 | `0` is out of range => 1 to 100000
-room-name-bytes-max | 21 | `21` is out of range => 22 to 1024
 namespaces-max | 0 | `0` is out of range => 1 to 1000000
 subscriber-window | 0s | `0ms` is out of range => 1s to 365d
 subscriber-events | 0 | `0` is out of range => 1 to 100000000
@@ -62,33 +58,27 @@ lease | 61s | `61s` is out of range => 1s to 1m
 parser | bson | `bson` is not a valid parser => json or msgpack
 ping-interval-ms | 25s | `25s` is not a valid integer => 100 to 600000
 ping-timeout-ms | 0 | `0` is out of range => 100 to 600000
-max-payload | 1 | `1B` is out of range => 1KiB to 16MiB
-outbox-bytes-max | 1 | `1B` is out of range => 16KiB to 1GiB
-outbox-frames-max | 1 | `1` is out of range => 16 to 1000000
 sessions-max | 0 | `0` is out of range => 1 to 10000000
 connect-timeout | 0s | `0ms` is out of range => 1s to 10m
 path | socket.io | `socket.io` is not a valid path => a path that starts
 path | /a?b | `/a?b` is not a valid path => a path that starts
-path-slash | maybe | `maybe` is not a valid value => required or optional
 cors-origins | a.example | `a.example` is not a valid origin => off, *, or origins
 cors-origins | https://a.example,https://b.example/ | `https://b.example/` is not a valid origin \
     => off
-cors-max-age | 2d | `2d` is out of range => 0ms to 1d
 cookie | a b | `a b` is not a valid cookie name => a name of letters
 client-bundle-dir | nowhere | `nowhere` is not a directory => the directory `dist` of
 client-bundle-dir | src | `src` does not contain socket.io.js => the directory `dist` of
-websocket-compression | on | `on` is not a valid size => off, or a size
+websocket-compression | on | `on` is not a valid size => off, or a number
 write-interval | 1s | `1s` is out of range => 0ms to 250ms
 allow-eio3 | maybe | `maybe` is not a valid value => on or off
-http-compression | on | `on` is not a valid size => off, or a size
-http-compression | 2GiB | `2GiB` is not a valid size => off, or a size
+http-compression | on | `on` is not a valid size => off, or a number
+http-compression | 2GiB | `2GiB` is out of range => off, or 0B to 1GiB
 offsets | some | `some` is not a valid value => known or all
 http-idle-timeout | 0s | `0ms` is out of range => 1s to 1d
 backend-policies | /chat | has `/chat` without a policy => NAMESPACE=POLICY
 backend-policies | chat=wait | has `chat`, which does not start with a slash => NAMESPACE=POLICY
 backend-policies | /chat=drop | has `drop`, which is not a valid policy => NAMESPACE=POLICY
 backend-policies | /a=wait,/a=refuse | lists `/a` twice => NAMESPACE=POLICY
-backend-wait | 1h | `1h` is out of range => 0ms to 5m
 backend-call-timeout | 0s | `0ms` is out of range => 1s to 10m
 api-open | metrics,peers | has `peers`, which is not a valid value => none, or a list of
 api-open | none | closes endpoints, but there are no API tokens to access them with => api-token
@@ -104,7 +94,7 @@ jwt-audience | rooms | is set, but token verification is not configured => jwt-i
 jwt-secret-file | nowhere | `nowhere` cannot be read: No such file or directory (os error 2) => a
 jwt-key-file | src | `src` cannot be read: Is a directory (os error 21) => a file with public keys
 jwt-cookie | a b | `a b` is not a valid cookie name => a name of letters
-jwt-lifetime-max | 366d | `366d` is not a valid duration => a duration from 1s to 365d
+jwt-lifetime-max | 366d | `366d` is out of range => 1s to 365d
 jwt-identity-prefixes | a=b | has `a`, which is not in jwt-issuers => ISSUER=PREFIX
 client-tls-cert-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file \
     with the certificate,
@@ -122,12 +112,10 @@ trusted-proxies | 10.0.0.0/33 | has `10.0.0.0/33`, which is not an IP address or
 webhooks | /orders | has `/orders` without a URL => NAMESPACE=URL
 webhooks | /a=ftp://b | has `ftp://b`, which is not an HTTP or HTTPS URL => NAMESPACE=URL
 webhook-secret-file | src | `src` cannot be read: Is a directory (os error 21) => whsec_ and
-webhook-timeout | 0s | `0ms` is out of range => 100ms to 1m
 webhook-deadline | 2m | `2m` is out of range => 100ms to 1m
 counted-addresses | none | `none` is not a valid value => public or all
 sessions-per-address | 0 | `0` is out of range => off, or 1 to
 handshakes-per-address | 0 | `0` is out of range => off, or 1 to
-connects-per-connection | many | `many` is not a valid integer => off, or 1 to
 events-per-connection | 0 | `0` is out of range => off, or 1 to
 bytes-per-connection | 1 | `1B` is out of range => off, or 1KiB to
 publishes-per-identity | -1 | `-1` is not a valid integer => off, or 1 to
@@ -175,7 +163,6 @@ forwarded-header none
 seeds a.example:1,b.example:1
 bootstrap-expect 1
 policy-file @/policy
-page-dir @
 webhooks /a=https://a.example
 webhook-secret-file @/secret
 backend-policies /b=refuse
@@ -187,11 +174,8 @@ retention-by-namespace /a=1h
 retention-by-room /#a=last:1
 sessions-per-identity-policy refuse
 parser msgpack
-max-payload 3MB
-path /rooms/
-path-slash optional
+path /rooms
 cors-origins *
-cors-max-age 1h
 cookie io
 client-bundle-dir @
 websocket-compression 3KiB
@@ -201,7 +185,6 @@ offsets all
 counted-addresses all
 sessions-per-address 1
 handshakes-per-address 2
-connects-per-connection 3
 events-per-connection 4
 bytes-per-connection 5KiB
 publishes-per-identity 6

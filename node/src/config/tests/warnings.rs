@@ -34,14 +34,6 @@ fn a_key_set_needs_tls_except_on_loopback() {
 }
 
 #[test]
-fn values_that_an_application_sets_are_checked_too() {
-    let mut config = check(&with(&[KEYS, ("jwt-audience", "a")]), &[], "").unwrap();
-    config.jwt.audience.clear();
-    let outcome = NodeConfig::from(config).check_mistakes();
-    assert_eq!(outcome.unwrap_err().0[0].key, "jwt_audience");
-}
-
-#[test]
 fn dev_rejects_the_settings_that_it_would_ignore() {
     let flags = [("policy-file", "p"), ("data-dir", "d"), ("groups", "1")];
     let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
@@ -51,7 +43,7 @@ fn dev_rejects_the_settings_that_it_would_ignore() {
 }
 
 fn warning_count(flags: Pairs<'_>) -> usize {
-    let config = NodeConfig::from(check(&with(flags), &[], "").unwrap());
+    let config = check(&with(flags), &[], "").unwrap();
     config.warnings().len()
 }
 

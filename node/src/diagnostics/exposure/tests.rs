@@ -1,21 +1,15 @@
 use super::*;
-use crate::config::Sources;
 
-fn config(flags: &[(&'static str, &str)]) -> NodeConfig {
+fn config(flags: &[(&'static str, &str)]) -> ServeConfig {
     let needed = [
         ("node-id", "1"),
         ("data-dir", "data"),
         ("initial-cluster", "1=10.0.0.1:5001"),
     ];
-    let flags: Vec<_> = needed.iter().chain(flags).collect();
-    let flags: Vec<_> = flags
-        .into_iter()
-        .map(|(flag, text)| (*flag, (*text).to_owned()))
-        .collect();
-    NodeConfig::check(Sources::collect(&flags, &|_| None)).unwrap()
+    ServeConfig::from_settings([&needed, flags].concat()).unwrap()
 }
 
-fn text(config: &NodeConfig) -> String {
+fn text(config: &ServeConfig) -> String {
     let permissions = config.policy_file.as_deref().map(Permissions::read);
     let permissions = permissions.transpose().unwrap().unwrap_or_default();
     let ports = ports(config, &permissions).map(|access| {

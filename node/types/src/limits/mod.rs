@@ -485,8 +485,7 @@ pub const BACKEND_EVENTS_MAX: usize = 256;
 /// backend instead of being told that the namespace does not exist. The oldest are evicted.
 pub const BACKEND_PATTERNS_REMEMBERED_MAX: usize = 4096;
 /// How long after its start a production node waits for a backend to register an unknown namespace.
-/// After that, clients are told that the namespace does not exist. `backend-wait` applies if it is
-/// longer.
+/// After that, clients are told that the namespace does not exist.
 pub const BACKEND_START_GRACE: Duration = Duration::from_secs(30);
 /// The default number of concurrent calls to one backend; further calls wait. It is enough to
 /// saturate a backend that responds within milliseconds.

@@ -37,6 +37,9 @@ use crate::settings::{SETTINGS, Setting};
 /// proposes the key again, also if its configuration was rolled back.
 const UNFINISHED: &str = "?";
 
+/// No configuration has this setting. Only a bootstrap proposes it, so a stored value stays.
+const NOT_CONFIGURABLE: &str = "room-name-bytes-max";
+
 /// The cluster settings as given in this node's configuration.
 #[derive(Debug, Clone)]
 pub struct OwnSettings {
@@ -89,7 +92,8 @@ impl OwnSettings {
             (None, Some(before)) => *before != key.text(&self.settings),
             (None, None) => false,
         };
-        SETTINGS.iter().filter(is_changed).collect()
+        let configurable = SETTINGS.iter().filter(|key| key.flag != NOT_CONFIGURABLE);
+        configurable.filter(is_changed).collect()
     }
 
     /// Makes the record's pending changes match these settings. A recorded change keeps its time.
@@ -388,6 +392,13 @@ mod tests {
         // A value from a snapshot has no origin.
         assert_eq!(origin(set("30m", None)), Some((2, 1002)));
         assert_eq!(origin(set("1h", None)), None);
+    }
+
+    #[test]
+    fn a_stored_value_stays_in_force_if_it_cannot_be_configured() {
+        let now = own(Settings::default(), &[]);
+        let record = [("room-name-bytes-max".to_owned(), "512".to_owned())];
+        assert!(now.changed(&record.into()).is_empty());
     }
 
     #[test]

@@ -45,7 +45,7 @@ schemas! {
         "maxLength": limits::NAMESPACE_NAME_BYTES_MAX,
     }
     RoomName {
-        "description": "A room name of at most `room_name_bytes_max` bytes (255 by default).",
+        "description": "A room name of at most 255 bytes, unless the cluster has stored another limit.",
         "type": "string",
         "minLength": 1,
         "maxLength": 255,
