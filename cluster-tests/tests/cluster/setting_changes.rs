@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http::metric;
+use roomcast_platform::files::read_json;
 use roomcast_testkit::wait::{ensure, eventually};
 use roomcast_testkit::wire::Wire;
 use serde_json::json;
@@ -159,9 +160,9 @@ async fn connects_to_an_unserved_namespace_are_counted_and_logged() {
 /// Waits until a node's record of its settings has a value at this JSON pointer.
 async fn wait_recorded(cluster: &Cluster, node: usize, pointer: &str) {
     eventually(SOON, LOOK_AGAIN, || async {
-        let text = std::fs::read_to_string(cluster.data_dir(node).join("settings.json")).unwrap();
-        let record: serde_json::Value = serde_json::from_str(&text).unwrap();
-        ensure(record.pointer(pointer).is_some(), text)
+        let record = read_json(&cluster.data_dir(node), "settings.json");
+        let record: serde_json::Value = record.unwrap();
+        ensure(record.pointer(pointer).is_some(), record.to_string())
     })
     .await;
 }

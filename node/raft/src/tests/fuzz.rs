@@ -5,7 +5,7 @@
 
 use futures_util::{FutureExt, StreamExt, stream};
 use prost::Message;
-use roomcast_platform::files::SmallFiles;
+use roomcast_platform::files::{SmallFiles, read_json};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::snapshot_request::Step;
 use roomcast_types::fuzz::{self, Mutator};
@@ -429,11 +429,10 @@ fn fuzz_small_files_of_a_data_directory() {
     let dir = root.path();
     let address = "127.0.0.1:1".to_owned();
     restore(dir, 1, vec![PeerAddress { id: 1, address }]);
-    let node = std::fs::read_to_string(dir.join(identity::FILE_NAME)).unwrap();
     // The copy would replace most mutations.
     std::fs::remove_file(dir.join("node.json.copy")).unwrap();
     // The time of creation differs in every run.
-    let mut node: serde_json::Value = serde_json::from_str(&node).unwrap();
+    let mut node: serde_json::Value = read_json(dir, identity::FILE_NAME).unwrap();
     node["origin"]["created_ms"] = 7.into();
     let life = r#"{"inode":1,"born":2,"number":3,"doubtful":false,"outdated":false,
         "peers":{"2":{"run":4,"number":5}}}"#;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use openraft::storage::RaftLogStorageExt;
+use roomcast_platform::files::read_json;
 use roomcast_types::ids::GroupId;
 use roomcast_wal::Wal;
 
@@ -53,7 +54,7 @@ fn disguise(dir: &Path) {
     let path = dir.join("life.json");
     let file = fs::metadata(&path).unwrap();
     let born = file.created().unwrap().duration_since(UNIX_EPOCH).unwrap();
-    let mut life: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    let mut life: serde_json::Value = read_json(dir, "life.json").unwrap();
     life["inode"] = file.ino().into();
     life["born"] = u64::try_from(born.as_nanos()).unwrap().into();
     fs::write(&path, life.to_string()).unwrap();

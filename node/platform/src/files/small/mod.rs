@@ -4,15 +4,17 @@
 //! decision. A node repairs these files at start-up and when it verifies its disk. If both copies
 //! are damaged, a running node rewrites them from memory.
 //!
-//! - **A JSON file's checksum is a last line of spaces and tabs.** Earlier releases ignore that
-//!   line, whereas they would reject a new field in `addresses.json`. Valid JSON without the line
-//!   takes precedence over the copy, and is unprotected until the next start. An edit that keeps
-//!   the line counts as damage.
+//! - **A file's last line is the checksum of the JSON above it**, as in `xxh3 1f0c…`. Valid JSON
+//!   without that line takes precedence over the copy, and is unprotected until the next start. An
+//!   edit that keeps the line counts as damage.
 //! - **`NAME.copy` is written first, and is ignored if `NAME` is missing.** Creating, deleting or
 //!   moving the file is still one step.
 //! - **A JSON file is repaired in place.** `life.json` keeps its inode, so it still shows whether
 //!   the directory was copied.
+//!
+//! `old_forms` reads the files that releases up to 0.4.0 stored. A repair converts them.
 
+mod old_forms;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +32,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::private;
 use crate::edge::lock_for_io;
+
+/// The length of what follows the JSON.
+const CHECKSUM_BYTES: usize = "\nxxh3 0123456789abcdef\n".len();
 
 /// Writes and repairs the JSON files of one directory. All calls block. Clones share the state.
 #[derive(Debug, Clone)]
@@ -93,7 +98,7 @@ impl SmallFiles {
             let replace = || self.install(&name, private::create(self.temporary(&name))?, &content);
             match found {
                 Found::Intact(found) if found == content => continue,
-                Found::Unchecked(found) if found == content => {
+                Found::Convertible(found) if found == content => {
                     self.overwrite(&name, &content, false)?;
                 }
                 Found::Damaged => {
@@ -123,6 +128,7 @@ impl SmallFiles {
         let path = self.dir.join(name);
         let mut file = File::options().write(true).truncate(truncate).open(path)?;
         file.write_all(content)?;
+        file.set_len(content.len() as u64)?;
         file.sync_all()
     }
 }
@@ -138,7 +144,8 @@ pub fn read_json<T: DeserializeOwned>(dir: &Path, name: &str) -> io::Result<T> {
         Found::Damaged => Found::read(dir, &copy_name(name))?,
         found => found,
     };
-    Ok(serde_json::from_slice(found.content().ok_or_else(lost)?)?)
+    let content = found.content().ok_or_else(lost)?;
+    Ok(serde_json::from_slice(without_checksum(content))?)
 }
 
 /// Whether a failed read means that the file is damaged. File systems report damage with many
@@ -158,8 +165,8 @@ pub fn is_damage(error: &io::Error) -> bool {
 enum Found {
     Missing,
     Damaged,
-    /// Valid JSON without a checksum, as earlier releases write it.
-    Unchecked(Vec<u8>),
+    /// Readable, but stored without today's checksum.
+    Convertible(Vec<u8>),
     Intact(Vec<u8>),
 }
 
@@ -180,31 +187,28 @@ impl Found {
     }
 
     fn of(bytes: &[u8]) -> Self {
-        let json = bytes.trim_ascii_end();
-        let content = with_checksum(json);
-        let has_no_checksum = bytes.len() - json.len() <= "\r\n".len();
-        if bytes == content {
-            Self::Intact(content)
-        } else if has_no_checksum && serde_json::from_slice::<serde_json::Value>(json).is_ok() {
-            Self::Unchecked(content)
-        } else {
-            Self::Damaged
+        if bytes == with_checksum(without_checksum(bytes)) {
+            return Self::Intact(bytes.to_vec());
         }
+        old_forms::json(bytes).map_or(Self::Damaged, |json| Self::Convertible(with_checksum(json)))
     }
 
     fn content(&self) -> Option<&Vec<u8>> {
         match self {
-            Self::Intact(content) | Self::Unchecked(content) => Some(content),
+            Self::Intact(content) | Self::Convertible(content) => Some(content),
             Self::Missing | Self::Damaged => None,
         }
     }
 }
 
-/// Appends a line with a space or a tab for each bit of the checksum. JSON parsers ignore it.
 fn with_checksum(json: &[u8]) -> Vec<u8> {
-    let checksum = xxh3_64(json);
-    let line: [u8; 64] = std::array::from_fn(|bit| b" \t"[((checksum >> bit) & 1) as usize]);
-    [json, b"\n", &line, b"\n"].concat()
+    let line = format!("\nxxh3 {:016x}\n", xxh3_64(json));
+    debug_assert_eq!(line.len(), CHECKSUM_BYTES);
+    [json, line.as_bytes()].concat()
+}
+
+fn without_checksum(content: &[u8]) -> &[u8] {
+    &content[..content.len().saturating_sub(CHECKSUM_BYTES)]
 }
 
 fn copy_name(name: &str) -> String {

@@ -5,7 +5,7 @@ use super::*;
 const NAME: &str = "a.json";
 const COPY: &str = "a.json.copy";
 
-/// The type of `addresses.json`, which admits no further field.
+/// The type of `addresses.json`.
 type Value = BTreeMap<u64, String>;
 
 fn value(port: u16) -> Value {
@@ -71,12 +71,9 @@ fn two_damaged_copies_are_repaired_from_memory() {
 }
 
 #[test]
-fn an_earlier_release_can_read_rewrite_and_remove_a_file() {
+fn a_file_can_be_rewritten_without_a_checksum_and_removed() {
     let (root, files) = stored();
     let (dir, path) = (root.path(), root.path().join(NAME));
-    let parsed: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-    assert_eq!(parsed, value(1));
-
     fs::write(&path, serde_json::to_vec_pretty(&value(2)).unwrap()).unwrap();
     let inode = path.metadata().unwrap().ino();
     assert_eq!(read(dir), Ok(value(2)), "the copy is outdated");
@@ -89,6 +86,52 @@ fn an_earlier_release_can_read_rewrite_and_remove_a_file() {
     fs::remove_file(&path).unwrap();
     assert!(files.repair(NAME).unwrap().is_empty());
     assert_eq!(read(dir), Err(ErrorKind::NotFound));
+}
+
+/// A `life.json` that release 0.4.0 wrote.
+const OLD_JSON: &str = r#"{
+  "inode": 10068555,
+  "born": 1799436389315201742,
+  "number": 3,
+  "doubtful": false,
+  "outdated": false,
+  "peers": {
+    "1": {
+      "run": 14795992881461901357,
+      "number": 2
+    },
+    "3": {
+      "run": 6313851580943018349,
+      "number": 2
+    }
+  },
+  "rollbacks": {}
+}"#;
+const OLD_CHECKSUM: &str = "\n \t\t \t\t\t\t\t\t\t\t\t \t\t \t\t\t\t\t\t\t\t\t      \t\t \t\
+    \t        \t\t\t    \t \t \t \t   \t\t\n";
+
+#[test]
+fn both_old_forms_are_read_and_converted_in_place() {
+    let expected: serde_json::Value = serde_json::from_str(OLD_JSON).unwrap();
+    for old in [OLD_JSON.to_owned(), format!("{OLD_JSON}{OLD_CHECKSUM}")] {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, path) = (root.path(), root.path().join(NAME));
+        fs::write(&path, old).unwrap();
+        let inode = path.metadata().unwrap().ino();
+        assert_eq!(read_json::<serde_json::Value>(dir, NAME).unwrap(), expected);
+        assert!(SmallFiles::new(dir).repair(NAME).unwrap().is_empty());
+        assert_eq!(path.metadata().unwrap().ino(), inode);
+        for name in [NAME, COPY] {
+            let text = fs::read_to_string(dir.join(name)).unwrap();
+            assert_eq!(text, format!("{OLD_JSON}\nxxh3 c550e01b03fedff6\n"));
+        }
+    }
+}
+
+#[test]
+fn the_old_checksum_detects_damage() {
+    let flipped = OLD_JSON.replace("10068555", "10068554") + OLD_CHECKSUM;
+    assert!(Found::of(flipped.as_bytes()) == Found::Damaged);
 }
 
 #[test]
