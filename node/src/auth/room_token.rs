@@ -120,7 +120,7 @@ pub(super) fn grant(
         });
     }
     let terms = GrantTerms {
-        signer: token.signer,
+        signer: Some(token.signer),
         provider: provider.map(str::to_owned),
         limits,
     };

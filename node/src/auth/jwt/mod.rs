@@ -11,8 +11,10 @@
 //! as an `UnverifiedToken`, and becomes a `VerifiedToken` with trusted [`Claims`] after its
 //! signature has been verified.
 //!
-//! The crate `jsonwebtoken` lacks ES512 (as of version 12), so it serves only as the reference of
-//! `tests::differential`.
+//! A signature is verified by one call of `ring`, or of `p521` for ES512. The crate `jsonwebtoken`
+//! (version 12) would not replace that: it lacks ES512, rejects an integer `sub` or `kid`, and
+//! needs either a second cryptography library or the same table as `crypto`, installed for the
+//! whole process of an embedding application. It is the reference of `tests::differential`.
 
 mod claims;
 mod crypto;
@@ -132,8 +134,8 @@ pub(crate) struct VerifiedToken {
     pub(crate) lead_s: u64,
     /// The `jti` claim, by which the token can be revoked.
     pub(crate) id: Option<String>,
-    /// The fingerprint of the signing key. `None` if a node before 0.4.0 verified the token.
-    pub(crate) signer: Option<u64>,
+    /// The fingerprint of the signing key.
+    pub(crate) signer: u64,
 }
 
 /// The result of verifying a token's signature against a set of keys.
@@ -266,7 +268,7 @@ impl VerifiedToken {
             issued_s: times.issued_s,
             lead_s: 0,
             id,
-            signer: Some(signer),
+            signer,
             claims: Arc::new(claims.compact()),
         })
     }

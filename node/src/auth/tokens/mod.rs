@@ -182,7 +182,7 @@ impl TokenVerifier {
 
     /// Whether the key that signed a token is known to have been removed from its source.
     pub(crate) fn is_key_removed(&self, token: &VerifiedToken) -> bool {
-        (token.signer).is_some_and(|signer| self.lacks_key(signer, self.provider_of(token)))
+        self.lacks_key(token.signer, self.provider_of(token))
     }
 
     /// Returns a token's issuer, if it is one of the providers.

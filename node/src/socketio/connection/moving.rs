@@ -292,7 +292,7 @@ fn token_to_wire(session_token: &SessionToken) -> MovedToken {
         expires_s: token.expires_s,
         issued_s: token.issued_s,
         id: token.id.clone(),
-        signer: token.signer,
+        signer: Some(token.signer),
         age_ms: u64::try_from(session_token.age().as_millis()).unwrap_or(u64::MAX),
     }
 }
@@ -308,7 +308,7 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         // The log has accepted this token, and revokes it by its own issue time.
         lead_s: 0,
         id: moved.id,
-        signer: moved.signer,
+        signer: moved.signer?,
     };
     let age = Duration::from_millis(moved.age_ms);
     Some(SessionToken::new(authenticator, Arc::new(token), age))
@@ -438,7 +438,7 @@ mod tests {
             issued_s: Some(1),
             id: None,
             age_ms: 5,
-            signer: None,
+            signer: Some(1),
         }
     }
 
