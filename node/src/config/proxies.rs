@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use ipnet::IpNet;
+
 use super::error::Invalid;
 use super::keys::ProxyKeys;
 use super::pairs;
@@ -13,7 +15,7 @@ const FORM: &str = "IP addresses or CIDR ranges separated by commas, for example
 /// The addresses and networks of trusted proxies; empty by default.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TrustedProxies {
-    networks: Vec<Network>,
+    networks: Vec<IpNet>,
     pub(crate) header: ForwardedHeader,
 }
 
@@ -27,14 +29,6 @@ pub(crate) enum ForwardedHeader {
     Forwarded,
     /// Only the PROXY protocol counts.
     None,
-}
-
-/// A CIDR range.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Network {
-    address: IpAddr,
-    /// The prefix length.
-    bits: u32,
 }
 
 impl ForwardedHeader {
@@ -71,7 +65,10 @@ impl TrustedProxies {
                 format!("has `{item}`, which is not an IP address or range"),
                 FORM.to_owned(),
             );
-            Network::parse(item).ok_or(invalid)
+            let single = item.parse::<IpAddr>().map(IpNet::from);
+            single
+                .or_else(|_| item.parse::<IpNet>())
+                .map_err(|_| invalid)
         });
         Ok(Self {
             networks: networks.collect::<Result<_, _>>()?,
@@ -91,33 +88,7 @@ impl TrustedProxies {
         let address = address.to_canonical();
         self.networks
             .iter()
-            .any(|network| network.contains(address))
-    }
-}
-
-impl Network {
-    fn parse(text: &str) -> Option<Self> {
-        let (address, bits) = text
-            .split_once('/')
-            .map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().ok()?;
-        let length = if address.is_ipv4() { 32 } else { 128 };
-        let bits = bits.map_or(Some(length), |bits| bits.parse().ok())?;
-        (bits <= length).then_some(Self { address, bits })
-    }
-
-    fn contains(self, address: IpAddr) -> bool {
-        match (self.address, address) {
-            (IpAddr::V4(own), IpAddr::V4(other)) => {
-                let differing = own.to_bits() ^ other.to_bits();
-                differing.leading_zeros() >= self.bits
-            }
-            (IpAddr::V6(own), IpAddr::V6(other)) => {
-                let differing = own.to_bits() ^ other.to_bits();
-                differing.leading_zeros() >= self.bits
-            }
-            _ => false,
-        }
+            .any(|network| network.contains(&address))
     }
 }
 

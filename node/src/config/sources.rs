@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use roomcast_platform::files::text;
+use strsim::levenshtein;
 use toml::{Table, Value};
 
 use super::error::{ConfigError, Invalid, Origin};
@@ -270,10 +271,10 @@ fn pairs_of(pairs: &Table) -> Result<String, &str> {
 
 /// Suggests the most similar key of any section, or lists the section's keys if none is similar.
 fn suggestion(section: Section, name: &str, origin: &Origin) -> String {
-    let distance = |key: &&Key| (edit_distance(&key.name(), name), key.section != section);
+    let distance = |key: &&Key| (levenshtein(&key.name(), name), key.section != section);
     let settings = KEYS.iter().filter(|key| key.section != Section::Test);
     let near = settings.min_by_key(distance);
-    let near = near.filter(|near| edit_distance(&near.name(), name) <= 2);
+    let near = near.filter(|near| levenshtein(&near.name(), name) <= 2);
     if *origin == Origin::Application {
         let listed = || "a name in docs/reference/configuration.md".to_owned();
         return near.map_or_else(listed, |near| format!("`{}`", near.name()));
@@ -289,18 +290,4 @@ fn suggestion(section: Section, name: &str, origin: &Origin) -> String {
         .filter(|key| key.section == section)
         .map(Key::name);
     format!("one of {}", names.collect::<Vec<_>>().join(", "))
-}
-
-/// Levenshtein distance in bytes.
-pub(super) fn edit_distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in right.bytes().enumerate() {
-            let replaced = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }

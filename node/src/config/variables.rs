@@ -1,10 +1,12 @@
 //! Detects unknown `ROOMCAST_*` variables, because a misspelled setting would be silently ignored.
 
+use strsim::levenshtein;
+
 use super::error::ConfigError;
 use super::key::{FILE_KEY, Key};
 use super::keys::KEYS;
 use super::removed::REMOVED;
-use super::sources::{Sources, edit_distance};
+use super::sources::Sources;
 use super::warnings::Warning;
 
 const PREFIX: &str = "ROOMCAST_";
@@ -45,7 +47,7 @@ impl UnknownVariable {
     fn error(&self) -> Option<ConfigError> {
         let edits_max = (self.name.len() - PREFIX.len()) / CHARACTERS_PER_TYPO;
         let near = self.near.as_ref();
-        let near = near.filter(|near| edit_distance(near, &self.name) <= edits_max)?;
+        let near = near.filter(|near| levenshtein(near, &self.name) <= edits_max)?;
         Some(ConfigError {
             key: self.name.clone(),
             origin: None,
@@ -106,10 +108,8 @@ fn near(name: &str, known: &[String]) -> Option<String> {
     if let Some(longer) = longer.next() {
         return Some(longer.clone());
     }
-    let closest = known
-        .iter()
-        .min_by_key(|known| edit_distance(known, name))?;
-    (edit_distance(closest, name) <= 2).then(|| closest.clone())
+    let closest = known.iter().min_by_key(|known| levenshtein(known, name))?;
+    (levenshtein(closest, name) <= 2).then(|| closest.clone())
 }
 
 #[cfg(test)]
