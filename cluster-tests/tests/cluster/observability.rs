@@ -366,8 +366,11 @@ async fn a_collector_gets_one_trace_of_an_event_from_all_nodes() {
     let ports = PortBlock::claim().unwrap();
     let _collector = collector(&ports, &log);
     let spec = ClusterSpec::new(3)
-        .flag("--trace-endpoint", &format!("http://{}", ports.addr(1)))
-        .flag("--trace-one-in", "1");
+        .env(
+            "OTEL_EXPORTER_OTLP_ENDPOINT",
+            &format!("http://{}", ports.addr(1)),
+        )
+        .env("OTEL_TRACES_SAMPLER", "always_on");
     let cluster = Cluster::start(&spec).await.unwrap();
     let ada = Person::come(&cluster, 0, "/", "ada").await;
     let listens = async {

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use roomcast_platform::shutdown::Tasks;
-use roomcast_platform::traces;
+use roomcast_platform::traces::TraceExporter;
 
 use super::Node;
 use crate::api::http::ApiAuth;
@@ -14,16 +14,9 @@ use crate::socketio::Namespaces;
 
 /// Starts exporting traces, if a collector is configured.
 pub(super) fn trace(config: &ServeConfig, tasks: &Tasks) -> io::Result<()> {
-    let observing = &config.observing;
-    if let Some(endpoint) = &observing.trace_endpoint {
-        let ca_file = config.tls.outgoing_ca_file.as_deref();
-        let exporter = traces::start(
-            endpoint,
-            ca_file,
-            observing.trace_one_in,
-            config.identity.node_id,
-        )?;
-        tasks.spawn(tasks.token().run_until_cancelled_owned(exporter));
+    let ca_file = config.tls.outgoing_ca_file.as_deref();
+    if let Some(exporter) = TraceExporter::from_env(ca_file, config.identity.node_id)? {
+        tasks.spawn(tasks.token().run_until_cancelled_owned(exporter.run()));
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use roomcast_platform::https::{self, Proxies};
 use roomcast_platform::tls::MemberTls;
+use roomcast_platform::traces::TraceExporter;
 
 use super::{ClientAccess, PortTls, ServeError, cors};
 use crate::client_port::HttpSettings;
@@ -40,12 +41,9 @@ impl Preflight {
         {
             errors.extend(outgoing_tls(config).err().map(ServeError::Webhooks));
         }
-        let collector = config.observing.trace_endpoint.as_ref();
-        if collector.is_some_and(https::uses_tls)
-            && let Err(error) = outgoing_tls(config)
-        {
-            errors.push(io::Error::other(format!("trace-endpoint: {error}")).into());
-        }
+        let ca_file = config.tls.outgoing_ca_file.as_deref();
+        let traces = TraceExporter::from_env(ca_file, config.identity.node_id);
+        record(traces, &mut errors);
         match (clients, tls, http) {
             (Some(clients), Some(tls), Some(http)) if errors.is_empty() => {
                 Ok(Self { clients, tls, http })

@@ -25,14 +25,7 @@ pub(super) const NODES_MAX: u64 = 9;
 pub(super) const PORT_MAX: u64 = u16::MAX as u64 - 2_000 - NODES_MAX;
 
 /// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
-const PASSED: [&str; 6] = [
-    "groups",
-    "api-token-file",
-    "api-open",
-    "trace-endpoint",
-    "trace-one-in",
-    "admin-ui",
-];
+const PASSED: [&str; 4] = ["groups", "api-token-file", "api-open", "admin-ui"];
 
 /// Top-level keys that `dev` reads for its own use.
 const OWN: [&str; 2] = ["mode", "data-dir"];

@@ -10,7 +10,6 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ::http::Uri;
 use roomcast_platform::rates::Rate;
 use roomcast_platform::tls::ClusterSecret;
 use roomcast_proto::command::{CrowdPolicy, RoomRetention};
@@ -241,15 +240,9 @@ table! {
             "How long a client waits for a backend in a namespace with the policy wait";
     }
 
-    /// Traces and the Socket.IO Admin UI.
-    #[derive(Clone, PartialEq, Eq)]
+    /// The Socket.IO Admin UI.
+    #[derive(Debug, Clone, PartialEq, Eq)]
     ObservingSection {
-        Node "trace-endpoint" => trace_endpoint: Option<Uri> =
-            custom("URL", observing::endpoint).optional(),
-            "OpenTelemetry collector (OTLP over HTTP) that receives event traces. Example: \
-             http://127.0.0.1:4318";
-        Node "trace-one-in" => trace_one_in: u32 = count(1..=1_000_000_000).default(100),
-            "Sampling rate for traces: one event in N is traced";
         Node "admin-ui" => admin_ui: Option<String> =
             custom("NAMESPACE", observing::namespace).optional(),
             "Namespace that the Socket.IO Admin UI connects to, for example /admin [default: \

@@ -21,7 +21,7 @@
 //! - `backends`, `webhooks`: namespaces that applications serve.
 //! - `jwt`, `issuers`: verification of client tokens.
 //! - `api`, `scopes`, `tokens`: access to the API port.
-//! - `observing`: traces and the Admin UI.
+//! - `observing`: the Admin UI.
 //!
 //! Validation runs before any port or data directory is opened, and reports all errors at once.
 //! CONTRIBUTING.md explains how to add a setting.

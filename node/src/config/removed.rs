@@ -30,6 +30,11 @@ pub(super) const REMOVED: &[(&str, &str)] = &[
     ("room_name_bytes_max", "a cluster keeps its stored limit"),
     ("snapshot_every_entries", "nodes schedule their snapshots"),
     ("strict", "a recognized mistake is always an error"),
+    ("trace_endpoint", "set OTEL_EXPORTER_OTLP_ENDPOINT"),
+    (
+        "trace_one_in",
+        "set OTEL_TRACES_SAMPLER=traceidratio and OTEL_TRACES_SAMPLER_ARG",
+    ),
     (
         "webhook_timeout",
         "an attempt gets half of webhook_deadline",

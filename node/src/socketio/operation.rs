@@ -12,7 +12,7 @@ use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave};
 use roomcast_engine::CloseReason;
 use roomcast_platform::limiter::User;
 use roomcast_platform::outages::{Activity, Affects, Outages};
-use roomcast_platform::traces::{self, Attribute};
+use roomcast_platform::traces;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, ReplayRequest};
 use roomcast_proto::offset::Offset;
@@ -335,9 +335,7 @@ impl Traced {
     fn end(self, offset: Offset, is_repeated: bool, socket: Option<&LocalSocket>) {
         if let Some(trace) = traces::of_event(offset) {
             let sender = socket.map(|socket| socket.id.to_string());
-            let sender = sender.map(|id| Attribute::text("roomcast.socket", id));
-            let about = sender.into_iter().collect();
-            trace.published(self.0.elapsed(), is_repeated, about);
+            trace.published(self.0.elapsed(), is_repeated, sender);
         }
     }
 }

@@ -1,209 +1,188 @@
-//! Exports spans to a collector in batches, using OTLP over HTTP.
+//! Exports spans with `opentelemetry_otlp`, which encodes them and retries temporary failures.
 //!
-//! Temporary failures are retried. If the collector stays slow or unreachable, spans are dropped.
-//! Events are never affected.
+//! The queue is ours, because the SDK's batch processor counts dropped spans only privately.
+//! A slow or unreachable collector never delays an event.
 
 use std::io;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, Uri, header};
-use prost::Message;
+use http::Uri;
+use opentelemetry::KeyValue;
+use opentelemetry_otlp::{
+    OTEL_EXPORTER_OTLP_ENDPOINT, OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, SpanExporter, WithHttpConfig,
+};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::resource::EnvResourceDetector;
+use opentelemetry_sdk::trace::{Config, Sampler, ShouldSample, SpanExporter as _};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
 
-use super::otlp::{Attribute, Resource, ResourceSpans, Scope, ScopeSpans, Span, Traces};
-use super::queue::SPANS;
+use super::collector::{CollectorClient, REQUEST_TIMEOUT};
 use super::trace;
 use crate::https::{self, Proxies};
-use crate::logging::LogThrottle;
 use crate::metrics;
 
-/// The path that is appended to the collector's URL, unless the URL already ends with it.
-const PATH: &str = "/v1/traces";
-/// How long a batch waits for more spans.
-const BATCH_DELAY: Duration = Duration::from_secs(2);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The attempts for one batch. After the last one, its spans count as failed.
-const ATTEMPTS_MAX: u32 = 4;
-/// The first delay between attempts. Each later delay doubles.
-const PAUSE_MIN: Duration = Duration::from_millis(500);
-/// The longest delay that `Retry-After` can request.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// The statuses that OTLP defines as retryable.
-const RETRYABLE: [u16; 4] = [429, 502, 503, 504];
+/// The pause after a batch that was not full, in which the next one gathers.
+const BATCH_DELAY: Duration = Duration::from_secs(1);
+/// The standard's default, every event, would overflow the queue of a busy node.
+const DEFAULT_SAMPLER: Sampler = Sampler::TraceIdRatioBased(0.01);
 
-static FAILED: LogThrottle = LogThrottle::new();
-
-/// Starts tracing one in `one_in` events, and returns the task that exports to `endpoint`. A
-/// process has one collector, so later calls have no effect.
-///
-/// # Errors
-/// The endpoint uses HTTPS and this machine has no root certificates.
-pub fn start(
-    endpoint: &Uri,
-    ca_file: Option<&Path>,
-    one_in: u32,
-    node: NodeId,
-) -> io::Result<impl Future<Output = ()> + Send + 'static> {
-    let collector = Collector::new(endpoint, ca_file, Proxies::from_env(), node)?;
-    let (spans, waiting) = mpsc::channel(limits::SPANS_WAITING_MAX);
-    let is_first = SPANS.set(spans).is_ok();
-    if is_first {
-        trace::enable(one_in);
-    }
-    Ok(async move {
-        if is_first {
-            collector.run(waiting).await;
-        }
-    })
+/// The export of traces, which has no effect until it runs.
+#[derive(Debug)]
+pub struct TraceExporter {
+    exporter: SpanExporter,
+    sampler: Box<dyn ShouldSample>,
 }
 
-struct Collector {
-    http: https::Client,
-    url: Uri,
-    node: NodeId,
-}
-
-impl Collector {
-    fn new(
-        endpoint: &Uri,
-        ca_file: Option<&Path>,
-        proxies: Proxies,
-        node: NodeId,
-    ) -> io::Result<Self> {
-        let base = endpoint.to_string();
-        let base = base.trim_end_matches('/').trim_end_matches(PATH);
-        let url = format!("{base}{PATH}").parse().map_err(io::Error::other)?;
-        let http = https::Client::new(https::uses_tls(&url), ca_file, proxies, REQUEST_TIMEOUT)?;
-        Ok(Self { http, url, node })
+impl TraceExporter {
+    /// Reads the `OTEL_` variables. Returns `None` if they name no collector, or turn traces off.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// A variable is invalid, or the collector uses HTTPS and there are no root certificates.
+    pub fn from_env(ca_file: Option<&Path>, node: NodeId) -> io::Result<Option<Self>> {
+        let Some((name, url)) = endpoint(variable)? else {
+            return Ok(None);
+        };
+        let (needs_tls, proxies) = (https::uses_tls(&url), Proxies::from_env());
+        let client = https::Client::new(needs_tls, ca_file, proxies, REQUEST_TIMEOUT);
+        let client = client.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+        let builder = SpanExporter::builder().with_http();
+        let exporter = builder.with_http_client(CollectorClient(client)).build();
+        let mut exporter = exporter.map_err(io::Error::other)?;
+        exporter.set_resource(&resource(node));
+        let sampler = match variable("OTEL_TRACES_SAMPLER") {
+            Some(_) => Config::default().sampler,
+            None => Box::new(DEFAULT_SAMPLER),
+        };
+        Ok(Some(Self { exporter, sampler }))
     }
 
-    async fn run(self, mut waiting: mpsc::Receiver<Span>) {
+    /// Turns tracing on, and exports the spans. A process has one collector, so only the first
+    /// call has an effect.
+    pub async fn run(self) {
+        let (spans, mut waiting) = mpsc::channel(limits::SPANS_WAITING_MAX);
+        trace::enable(self.sampler, spans);
         let mut batch = Vec::new();
-        while let Some(first) = waiting.recv().await {
-            batch.push(first);
-            let more = async {
-                while batch.len() < limits::SPANS_PER_BATCH_MAX {
-                    match waiting.recv().await {
-                        Some(span) => batch.push(span),
-                        None => return,
-                    }
-                }
+        while waiting
+            .recv_many(&mut batch, limits::SPANS_PER_BATCH_MAX)
+            .await
+            > 0
+        {
+            let count = batch.len();
+            let outcome = match self.exporter.export(std::mem::take(&mut batch)).await {
+                Ok(()) => "sent",
+                Err(_) => "failed",
             };
-            if timeout(BATCH_DELAY, more).await.is_err() {
-                tracing::trace!("exporting a partial batch of spans");
-            }
-            let count = batch.len() as u64;
-            match self.export(std::mem::take(&mut batch)).await {
-                Ok(()) => metrics::spans("sent").increment(count),
-                Err(why) => {
-                    metrics::spans("failed").increment(count);
-                    let what = format!("{}: {why}", self.http.describe(&self.url));
-                    FAILED.count(&what, |what, count| {
-                        tracing::warn!(what, count, "cannot export traces to the collector");
-                    });
-                }
+            metrics::spans(outcome).increment(count as u64);
+            if count < limits::SPANS_PER_BATCH_MAX {
+                tokio::time::sleep(BATCH_DELAY).await;
             }
         }
     }
+}
 
-    async fn export(&self, spans: Vec<Span>) -> Result<(), String> {
-        let version = env!("CARGO_PKG_VERSION");
-        let resource = Resource {
-            attributes: vec![
-                Attribute::text("service.name", "roomcast"),
-                Attribute::text("service.version", version),
-                Attribute::text("service.instance.id", format!("node {}", self.node)),
-            ],
-        };
-        let scope = Scope {
-            name: "roomcast".to_owned(),
-            version: version.to_owned(),
-        };
-        let traces = Traces {
-            resources: vec![ResourceSpans {
-                resource: Some(resource),
-                scopes: vec![ScopeSpans {
-                    scope: Some(scope),
-                    spans,
-                }],
-            }],
-        };
-        self.post(traces.encode_to_vec().into()).await
-    }
+/// OpenTelemetry treats an empty variable as unset.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
 
-    async fn post(&self, body: Bytes) -> Result<(), String> {
-        let (mut attempt, mut pause) = (1, PAUSE_MIN);
-        loop {
-            let request = Request::post(&self.url)
-                .header(header::CONTENT_TYPE, "application/x-protobuf")
-                .body(body.clone())
-                .map_err(|error| error.to_string())?;
-            let (why, delay) = match timeout(REQUEST_TIMEOUT, self.http.send(request)).await {
-                Ok(Ok(response)) if response.status().is_success() => return Ok(()),
-                Ok(Ok(response)) => {
-                    let why = format!("status {}", response.status());
-                    if !RETRYABLE.contains(&response.status().as_u16()) {
-                        return Err(why);
-                    }
-                    (
-                        why,
-                        https::retry_after(response.headers(), SystemTime::now()),
-                    )
-                }
-                Ok(Err(error)) => (error.message, None),
-                // The collector may have the spans, and more waiting would overflow the queue.
-                Err(_) => return Err("request timed out".to_owned()),
-            };
-            if attempt == ATTEMPTS_MAX {
-                return Err(why);
-            }
-            let jittered = pause.mul_f64(rand::random_range(0.5..1.0));
-            sleep(delay.unwrap_or(jittered).min(PAUSE_MAX)).await;
-            (attempt, pause) = (attempt + 1, pause * 2);
-        }
+/// Returns the variable that names the collector, and its URL. The exporter would fall back to a
+/// collector on this machine, and its error would quote the credentials in a URL.
+fn endpoint(get: impl Fn(&str) -> Option<String>) -> io::Result<Option<(&'static str, Uri)>> {
+    let is = |name, value| get(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
+    if is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none") {
+        return Ok(None);
     }
+    let names = [
+        OTEL_EXPORTER_OTLP_TRACES_ENDPOINT,
+        OTEL_EXPORTER_OTLP_ENDPOINT,
+    ];
+    let Some((name, text)) = names.into_iter().find_map(|it| Some((it, get(it)?))) else {
+        return Ok(None);
+    };
+    match text.parse().ok().filter(https::is_http) {
+        Some(url) => Ok(Some((name, url))),
+        None => Err(io::Error::other(format!(
+            "{name} `{}` is not a valid URL; expected: the address of a collector, for example \
+             http://127.0.0.1:4318",
+            https::redacted(&text)
+        ))),
+    }
+}
+
+/// Describes this node. `OTEL_RESOURCE_ATTRIBUTES` and `OTEL_SERVICE_NAME` take precedence.
+fn resource(node: NodeId) -> Resource {
+    let name = variable("OTEL_SERVICE_NAME").map(|name| KeyValue::new("service.name", name));
+    Resource::builder_empty()
+        .with_attributes([
+            KeyValue::new("service.name", "roomcast"),
+            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+            KeyValue::new("service.instance.id", format!("node {node}")),
+        ])
+        .with_detector(Box::new(EnvResourceDetector::new()))
+        .with_attributes(name)
+        .build()
 }
 
 #[cfg(test)]
 mod tests {
+    use opentelemetry_otlp::WithExportConfig;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
 
-    #[tokio::test]
-    async fn only_temporary_failures_are_retried_and_the_path_is_added_once() {
-        for (path, statuses, error) in [
-            ("", &[503, 429, 200][..], None),
-            ("/v1/traces", &[400, 200], Some("status 400 Bad Request")),
-            (
-                "/v1/traces/",
-                &[503, 503, 503, 502, 200],
-                Some("status 502 Bad Gateway"),
-            ),
+    /// These URLs are only parsed, never requested.
+    #[test]
+    fn only_an_endpoint_turns_traces_on() {
+        let chosen = |variables: &[(&str, &str)]| {
+            let get = |name: &str| Some(variables.iter().find(|it| it.0 == name)?.1.to_owned());
+            endpoint(get).map(|found| found.map(|(name, _)| name))
+        };
+        let all = (OTEL_EXPORTER_OTLP_ENDPOINT, "http://a.example");
+        let traces = (OTEL_EXPORTER_OTLP_TRACES_ENDPOINT, "http://b.example");
+        assert_eq!(chosen(&[("OTEL_SERVICE_NAME", "a")]).unwrap(), None);
+        assert_eq!(chosen(&[all]).unwrap(), Some(all.0));
+        assert_eq!(chosen(&[all, traces]).unwrap(), Some(traces.0));
+        for off in [
+            ("OTEL_SDK_DISABLED", "TRUE"),
+            ("OTEL_TRACES_EXPORTER", "none"),
         ] {
+            assert_eq!(chosen(&[all, off]).unwrap(), None);
+        }
+        let error = chosen(&[(all.0, "u:secret@a.example:4318")]).unwrap_err();
+        let error = error.to_string();
+        assert!(
+            error.contains(all.0) && !error.contains("secret"),
+            "{error}"
+        );
+    }
+
+    #[tokio::test]
+    async fn only_temporary_failures_are_retried_with_the_credentials_of_the_url() {
+        for (statuses, is_sent) in [(&[503, 429, 200][..], true), (&[400, 200], false)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let url = format!("http://{}{path}", listener.local_addr().unwrap());
+            let url = format!("http://a:b@{}/v1/traces", listener.local_addr().unwrap());
             tokio::spawn(async move {
                 for status in statuses {
                     let (mut stream, _) = listener.accept().await.unwrap();
-                    let mut head = Vec::new();
-                    while !head.ends_with(b"\r\n\r\n") {
-                        head.push(stream.read_u8().await.unwrap());
+                    let mut head = String::new();
+                    while !head.ends_with("\r\n\r\n") {
+                        head.push(stream.read_u8().await.unwrap().into());
                     }
-                    assert!(head.starts_with(b"POST /v1/traces "));
-                    let response = format!("HTTP/1.0 {status} X\r\nretry-after: 0\r\n\r\n");
+                    assert!(head.starts_with("POST /v1/traces ") && head.contains("Basic YTpi"));
+                    let response = format!("HTTP/1.0 {status} X\r\n\r\n");
                     stream.write_all(response.as_bytes()).await.unwrap();
                 }
             });
-            let collector = Collector::new(&url.parse().unwrap(), None, Proxies::none(), 1);
-            let posted = collector.unwrap().post(Bytes::new()).await;
-            assert_eq!(posted.err().as_deref(), error);
+            let client = https::Client::new(false, None, Proxies::none(), REQUEST_TIMEOUT);
+            let builder = SpanExporter::builder().with_http().with_endpoint(url);
+            let exporter = builder.with_http_client(CollectorClient(client.unwrap()));
+            let exported = exporter.build().unwrap().export(Vec::new()).await;
+            assert_eq!(exported.is_ok(), is_sent, "{statuses:?}");
         }
     }
 }

@@ -1,21 +1,17 @@
-//! OpenTelemetry traces of events.
+//! OpenTelemetry traces of events, which the standard `OTEL_` variables configure.
 //!
 //! - `trace`: sampling, and the spans of an event.
-//! - `otlp`: the OTLP protobuf messages.
-//! - `queue`: the spans that wait for export.
-//! - `export`: sends spans to a collector.
+//! - `collector`: the HTTP client that `opentelemetry_otlp` uses.
+//! - `export`: reads the variables, and exports the spans.
 //!
-//! The trace ID and the sampling decision are derived from the event's offset. All nodes therefore
-//! agree on both, and no trace context travels with the event. When tracing is off, it costs one
-//! atomic load.
+//! The trace ID is derived from the event's offset, and the sampler decides by that ID. All nodes
+//! therefore agree on both, and no trace context travels with the event. When tracing is off, it
+//! costs one atomic load.
 
 mod trace;
 
-mod otlp;
-mod queue;
-
+mod collector;
 mod export;
 
-pub use export::start;
-pub use otlp::Attribute;
+pub use export::TraceExporter;
 pub use trace::{is_enabled, of_event};

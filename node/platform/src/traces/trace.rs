@@ -1,69 +1,70 @@
 //! Samples events and builds their spans.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_sdk::trace::{SamplingDecision, ShouldSample, SpanData};
 use roomcast_proto::offset::Offset;
+use tokio::sync::mpsc;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-use super::otlp::{Attribute, Span};
-use super::queue;
+use crate::metrics;
 
 /// The hash seed that derives the root span's ID from the trace ID.
 const ROOT_SEED: u64 = 1;
 /// Maximum number of rooms listed in a span.
 const ROOMS_MAX: usize = 5;
 
-/// One in this many events is traced. 0 disables tracing.
-static ONE_IN: AtomicU32 = AtomicU32::new(0);
+/// Empty while tracing is off.
+static RECORDER: OnceLock<Recorder> = OnceLock::new();
 
-/// Enables tracing.
-pub(super) fn enable(one_in: u32) {
-    ONE_IN.store(one_in, Ordering::Relaxed);
+#[derive(Debug)]
+struct Recorder {
+    sampler: Box<dyn ShouldSample>,
+    spans: mpsc::Sender<SpanData>,
+}
+
+/// Enables tracing. Later calls drop their queue.
+pub(super) fn enable(sampler: Box<dyn ShouldSample>, spans: mpsc::Sender<SpanData>) {
+    RECORDER.get_or_init(|| Recorder { sampler, spans });
 }
 
 /// Whether tracing is enabled.
 pub fn is_enabled() -> bool {
-    ONE_IN.load(Ordering::Relaxed) > 0
+    RECORDER.get().is_some()
 }
 
 /// The trace of one event.
 #[derive(Debug, Clone, Copy)]
 pub struct Trace {
-    id: u128,
+    id: TraceId,
     offset: Offset,
+    spans: &'static mpsc::Sender<SpanData>,
 }
 
 /// Returns the trace of the event at `offset`, or `None` if the event is not sampled.
 pub fn of_event(offset: Offset) -> Option<Trace> {
-    let one_in = ONE_IN.load(Ordering::Relaxed);
-    if one_in == 0 {
-        return None;
-    }
+    let Recorder { sampler, spans } = RECORDER.get()?;
     let mut key = [0; 20];
     key[..8].copy_from_slice(&offset.epoch.to_be_bytes());
     key[8..16].copy_from_slice(&offset.index.to_be_bytes());
     key[16..].copy_from_slice(&offset.op.to_be_bytes());
-    let id = xxh3_128(&key);
-    let is_sampled = id.is_multiple_of(u128::from(one_in));
-    is_sampled.then_some(Trace { id, offset })
+    let id = TraceId::from(xxh3_128(&key));
+    let sampled = sampler.should_sample(None, id, "publish", &SpanKind::Producer, &[], &[]);
+    (sampled.decision == SamplingDecision::RecordAndSample).then_some(Trace { id, offset, spans })
 }
 
 impl Trace {
     /// Records that the event was published through this node and acknowledged. `is_repeated` means
     /// that the publish was a duplicate of an event already in the log.
-    pub fn published(self, took: Duration, is_repeated: bool, mut attributes: Vec<Attribute>) {
-        attributes.push(Attribute::text("roomcast.offset", self.offset.to_string()));
+    pub fn published(self, took: Duration, is_repeated: bool, socket: Option<String>) {
+        let mut attributes = vec![KeyValue::new("roomcast.offset", self.offset.to_string())];
+        attributes.extend(socket.map(|id| KeyValue::new("roomcast.socket", id)));
         match is_repeated {
-            false => self.send(self.root(), None, "publish", took, attributes),
-            true => self.send(
-                rand::random(),
-                Some(self.root()),
-                "publish again",
-                took,
-                attributes,
-            ),
+            false => self.send("publish", SpanKind::Producer, took, attributes),
+            true => self.send("publish again", SpanKind::Consumer, took, attributes),
         }
     }
 
@@ -71,62 +72,73 @@ impl Trace {
     pub fn delivered(self, took: Duration, sockets: u64, namespace: &str, rooms: &[Arc<str>]) {
         let rooms: Vec<&str> = rooms.iter().take(ROOMS_MAX).map(|room| &**room).collect();
         let attributes = vec![
-            Attribute::number("roomcast.sockets", sockets),
-            Attribute::text("roomcast.namespace", namespace),
-            Attribute::text("roomcast.rooms", rooms.join(", ")),
+            KeyValue::new("roomcast.sockets", sockets.cast_signed()),
+            KeyValue::new("roomcast.namespace", namespace.to_owned()),
+            KeyValue::new("roomcast.rooms", rooms.join(", ")),
         ];
-        self.send(
-            rand::random(),
-            Some(self.root()),
-            "deliver",
-            took,
-            attributes,
-        );
+        self.send("deliver", SpanKind::Consumer, took, attributes);
     }
 
-    fn root(self) -> u64 {
-        xxh3_64_with_seed(&self.id.to_be_bytes(), ROOT_SEED)
-    }
-
-    fn send(
-        self,
-        span_id: u64,
-        parent: Option<u64>,
-        name: &'static str,
-        took: Duration,
-        attributes: Vec<Attribute>,
-    ) {
-        let (trace, offset) = (format!("{:032x}", self.id), self.offset);
-        tracing::debug!(trace, %offset, ?took, "{name}");
-        let end = SystemTime::now();
-        queue::send(Span::new(
-            (self.id, span_id, parent),
-            name,
-            (end - took, end),
+    /// Queues a span, or drops it if the queue is full. The producer's span is the root of all
+    /// others.
+    fn send(self, name: &'static str, kind: SpanKind, took: Duration, attributes: Vec<KeyValue>) {
+        let (trace, offset) = (self.id.to_string(), self.offset);
+        tracing::debug!(target: "roomcast::traces", trace, %offset, ?took, "{name}");
+        let root = SpanId::from(xxh3_64_with_seed(&self.id.to_bytes(), ROOT_SEED));
+        let (id, parent_span_id) = match kind {
+            SpanKind::Producer => (root, SpanId::INVALID),
+            _ => (SpanId::from(rand::random::<u64>()), root),
+        };
+        let end_time = SystemTime::now();
+        let scope = InstrumentationScope::builder("roomcast");
+        let flags = TraceFlags::SAMPLED;
+        let span = SpanData {
+            span_context: SpanContext::new(self.id, id, flags, false, Default::default()),
+            parent_span_id,
+            parent_span_is_remote: false,
+            span_kind: kind,
+            name: name.into(),
+            start_time: end_time - took,
+            end_time,
             attributes,
-        ));
+            dropped_attributes_count: 0,
+            events: Default::default(),
+            links: Default::default(),
+            status: Status::Unset,
+            instrumentation_scope: scope.with_version(env!("CARGO_PKG_VERSION")).build(),
+        };
+        if self.spans.try_send(span).is_err() {
+            metrics::spans("dropped").increment(1);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use opentelemetry_sdk::trace::Sampler;
+
     use super::*;
 
     #[test]
-    fn every_node_chooses_the_same_events() {
+    fn the_offset_alone_selects_an_event_and_links_its_spans() {
         let at = |index| Offset {
             epoch: 7,
             index,
             op: 0,
         };
-        assert!(of_event(at(1)).is_none(), "off");
-        enable(10);
+        assert!(!is_enabled() && (0..100).all(|i| of_event(at(i)).is_none()));
+        let (spans, mut waiting) = mpsc::channel(2);
+        enable(Box::new(Sampler::TraceIdRatioBased(0.1)), spans);
         let chosen: Vec<u64> = (0..10_000).filter(|i| of_event(at(*i)).is_some()).collect();
         assert!((800..1200).contains(&chosen.len()), "{}", chosen.len());
-        let (first, again) = (at(chosen[0]), at(chosen[0]));
-        assert_eq!(of_event(first).unwrap().id, of_event(again).unwrap().id);
-        enable(1);
-        assert!((0..100).all(|i| of_event(at(i)).is_some()));
-        enable(0);
+
+        let trace = || of_event(at(chosen[0])).unwrap();
+        trace().published(Duration::ZERO, false, None);
+        trace().delivered(Duration::ZERO, 1, "/", &[]);
+        let [publish, deliver] = [(); 2].map(|()| waiting.try_recv().unwrap());
+        let root = publish.span_context;
+        assert_eq!(deliver.span_context.trace_id(), root.trace_id());
+        assert_eq!(deliver.parent_span_id, root.span_id());
+        assert_eq!(publish.parent_span_id, SpanId::INVALID);
     }
 }

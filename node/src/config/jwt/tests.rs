@@ -123,7 +123,6 @@ fn neither_errors_nor_debug_output_show_the_credentials_of_a_url() {
             ("jwt-issuers", "a"),
             ("jwt-audience", "r"),
             ("jwt-jwks-urls", &url),
-            ("trace-endpoint", &url),
             ("webhooks", &format!("/={url}?code=hunter2")),
         ]);
         assert_eq!(config.is_ok(), is_valid);

@@ -122,8 +122,6 @@ publishes-per-identity | -1 | `-1` is not a valid integer => off, or 1 to
 publishes-per-namespace | 0 | `0` is out of range => off, or 1 to
 rooms-per-namespace | 0 | `0` is out of range => off, or 1 to
 drain-pace | 0 | `0` is out of range => 1 to 1000000
-trace-endpoint | collector | `collector` is not a valid URL => the address of a collector
-trace-one-in | 0 | `0` is out of range => 1 to 1000000000
 admin-ui | admin | `admin` is not a valid namespace => a name that starts with a slash
 drain-timeout | 2h | `2h` is out of range => 1s to 1h";
 
@@ -167,7 +165,6 @@ webhooks /a=https://a.example
 webhook-secret-file @/secret
 backend-policies /b=refuse
 outgoing-ca-file @/authority
-trace-endpoint https://b.example
 admin-ui /admin
 retention-min 3m
 retention-by-namespace /a=1h
