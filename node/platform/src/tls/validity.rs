@@ -1,12 +1,14 @@
 //! Checks a node's own certificates with the verifier of rustls, before a client has to.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, Error, RootCertStore};
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::Decode;
 
 use super::provider::provider;
 
@@ -35,24 +37,14 @@ impl ReloadGuard {
     }
 }
 
-/// Verifies a server's certificate, regardless of its names.
-fn verify_server(
-    leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
-    roots: &RootCertStore,
-    now: UnixTime,
-) -> Result<(), Error> {
-    let leaf = ParsedCertificate::try_from(leaf)?;
-    let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&leaf, roots, intermediates, now, algorithms)
-}
-
 /// Verifies a chain as far as is possible without the root certificates of its clients.
 pub(super) fn verify_without_roots(chain: &[CertificateDer<'_>]) -> Result<(), Error> {
     let (leaf, rest) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
     let mut issuers = RootCertStore::empty();
     issuers.add_parsable_certificates(rest.iter().cloned());
-    match verify_server(leaf, &[], &issuers, UnixTime::now()) {
+    let (leaf, now) = (ParsedCertificate::try_from(leaf)?, UnixTime::now());
+    let algorithms = provider().signature_verification_algorithms.all;
+    match verify_server_cert_signed_by_trust_anchor(&leaf, &issuers, &[], now, algorithms) {
         Err(Error::InvalidCertificate(error)) => match error {
             CertificateError::UnknownIssuer if rest.is_empty() => Ok(()),
             // Other TLS libraries accept these, such as the result of `openssl req -x509`.
@@ -90,22 +82,17 @@ pub(super) fn describe(error: &Error) -> String {
     format!("has a certificate that {problem}")
 }
 
-/// Returns a certificate's `notAfter` time, or `None` if the certificate is malformed. rustls
-/// reveals the time only in an error, so the certificate is verified at the end of time.
+/// Returns a certificate's `notAfter` time, or `None` if the certificate is malformed.
 pub(super) fn expiry(certificate: &CertificateDer<'_>) -> Option<SystemTime> {
-    let end = UnixTime::since_unix_epoch(Duration::MAX);
-    match verify_server(certificate, &[], &RootCertStore::empty(), end) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
-        }
-        // The validity period ends before it begins.
-        Err(Error::InvalidCertificate(CertificateError::Expired)) => Some(UNIX_EPOCH),
-        _ => None,
-    }
+    let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
+    let not_after = certificate.tbs_certificate().validity().not_after;
+    UNIX_EPOCH.checked_add(not_after.to_unix_duration())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rcgen::{BasicConstraints, IsCa};
 
     use super::*;
