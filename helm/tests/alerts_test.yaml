@@ -357,7 +357,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RoomcastPublishesFailing"}', value: 1}
 
-  - name: a thin gateway has no state that could fill
+  - name: a gateway has no state that could fill
     interval: 1m
     input_series:
       - series: 'roomcast_resource_bytes{namespace="rooms",pod="rel-roomcast-gateway-a",resource="state"}'

@@ -1,10 +1,6 @@
 //! The contract's application, embedded in a node. It takes the flags of `roomcast serve`.
 
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "this is an application"
-)]
+#![allow(clippy::disallowed_types, reason = "this is an application")]
 
 use roomcast::{Admission, Connect, ConnectNext, Namespace, Refusal, Rejection, Reply};
 use roomcast::{Server, Socket, from_fn};

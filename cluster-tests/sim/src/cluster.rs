@@ -301,8 +301,7 @@ impl Cluster {
             disk.arm(calls, trap);
         }
         let place = (node.name.clone(), node.host.get());
-        // A gateway with an embedded handler would not be thin.
-        let has_handler = connect_handler::is_used(self.setup) && node.disk().is_some();
+        let has_handler = connect_handler::is_used(self.setup);
         let main = Box::pin(serve(Arc::clone(&node.flags), has_handler));
         let process = Process::start(place, node.disk(), node.feature_level.get(), main);
         node.process.replace(Some(process));

@@ -12,13 +12,13 @@ use crate::clients::Phase;
 use crate::load::socket::Socket;
 use crate::plan::Setup;
 use crate::run::Run;
-use crate::world::{fail, one_in, pick, random_ms, reached};
+use crate::world::{fail, one_in, random_ms, reached};
 
 pub(crate) const NAMESPACE: &str = "/handler";
 /// About half of the client's connections end within this time.
 const HANDLER_TIME: Duration = Duration::from_millis(300);
 
-/// Whether the members embed the handler. Most seeds keep running the plain server.
+/// Whether the nodes embed the handler. Most seeds keep running the plain server.
 pub(crate) fn is_used(setup: &Setup) -> bool {
     !setup.has_access && setup.scarcity.is_none() && setup.clients.is_multiple_of(2)
 }
@@ -54,9 +54,8 @@ pub(crate) async fn work(run: &'static Run) {
 }
 
 async fn visit(run: &'static Run, pid: &mut Value) -> Result<Socket, Failure> {
-    let member = pick(&run.cluster.members()).ok_or("the cluster has no members")?;
     let auth = json!({ "recovery": true, "pid": pid.clone() });
-    let mut socket = Socket::connect(run, Some(member.host.get()), NAMESPACE, auth).await?;
+    let mut socket = Socket::connect(run, None, NAMESPACE, auth).await?;
     if std::mem::replace(pid, socket.pid.clone()) == socket.pid {
         // A session that has ended meanwhile is not even in its private room.
         if socket.call("rooms", &[]).await?["count"] == 1 {

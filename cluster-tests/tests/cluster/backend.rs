@@ -248,9 +248,6 @@ async fn a_backend_works_through_a_thin_gateway_and_for_its_sockets() {
     let spec = ClusterSpec::new(1).gateways(2).flag("--groups", "1");
     let spec = spec.flag("--backend-policies", "/app=wait");
     let cluster = Cluster::start(&spec).await.unwrap();
-    for gateway in [1, 2] {
-        cluster.wait_thin(gateway).await.unwrap();
-    }
     kill_the_backends_node(cluster, 1, &[0, 2]).await;
 }
 

@@ -15,16 +15,13 @@ use tonic::{Code, Streaming};
 
 use crate::fences::{
     SOON, expect_events, expect_history, get, post, publish, resume, room_member, try_publish,
-    wait_for_fence_level,
 };
 
 const MOVING: &str = "/eu-acme";
 const STAYING: &str = "/us-globex";
 
 async fn start(spec: &ClusterSpec) -> Cluster {
-    let cluster = Cluster::start(spec).await.unwrap();
-    wait_for_fence_level(&cluster).await;
-    cluster
+    Cluster::start(spec).await.unwrap()
 }
 
 fn old_cell(cluster: &Cluster) -> OldCell<'_> {
@@ -105,7 +102,6 @@ impl Consumer {
 #[tokio::test]
 async fn moved_customers_resume_exactly_in_the_new_cell_and_the_others_stay_connected() {
     let cluster = start(&ClusterSpec::new(3).gateways(1)).await;
-    cluster.wait_thin(3).await.unwrap();
     let (old, member, gateway) = (old_cell(&cluster), cluster.addrs[1], cluster.addrs[3]);
     let mut staying = room_member(gateway, STAYING, json!({})).await;
     let mut consumer = Consumer::default();

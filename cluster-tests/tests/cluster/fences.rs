@@ -1,5 +1,5 @@
 //! Tests that namespaces are closed, opened and purged through every interface, and that members
-//! and thin gateways enforce the fences, also after a crash.
+//! and gateways enforce the fences, also after a crash.
 
 use std::time::Duration;
 
@@ -15,17 +15,9 @@ use crate::backup::roomcast;
 
 pub(crate) const SOON: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
-const LEVEL_OF_FENCES: f64 = 9.0;
-const GROUPS: f64 = 4.0;
 const GATEWAY: usize = 3;
 const ROOM: &str = "lobby";
 const CLOSED: &str = "namespace_closed";
-
-pub(crate) async fn wait_for_fence_level(cluster: &Cluster) {
-    let is_raised = |sums: &[f64]| sums.iter().all(|sum| *sum >= GROUPS * LEVEL_OF_FENCES);
-    let raised = cluster.wait_metric(("roomcast_feature_level", &[]), is_raised);
-    raised.await.unwrap();
-}
 
 pub(crate) async fn get(node: NodeAddrs, path: &str) -> Value {
     let response = http::get(node.api, path).await.unwrap();
@@ -237,8 +229,6 @@ async fn every_interface_closes_opens_and_purges_by_name_and_by_pattern() {
     let cluster = Cluster::start(&ClusterSpec::new(1).gateways(1))
         .await
         .unwrap();
-    wait_for_fence_level(&cluster).await;
-    cluster.wait_thin(1).await.unwrap();
     let (member, gateway) = (cluster.addrs[0], cluster.addrs[1]);
     for interface in [Interface::Cli, Interface::Http, Interface::Grpc] {
         // The name is a prefix of the bystander's namespace, which the pattern does not cover.
@@ -264,7 +254,6 @@ async fn fences_and_purges_survive_a_crash_and_reach_a_gateway_that_starts_later
             .unwrap();
     }
     cluster.wait_all_ready().await.unwrap();
-    wait_for_fence_level(&cluster).await;
     let admin = cluster.addrs[0];
     for namespace in ["/org-closed", "/org-purged", "/org-open"] {
         publish(admin, namespace, "a").await;
@@ -278,7 +267,6 @@ async fn fences_and_purges_survive_a_crash_and_reach_a_gateway_that_starts_later
     purge.await.unwrap();
     cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
     cluster.join(&spec).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
 
     for &node in &cluster.addrs {
         for namespace in ["/org-closed", "/org-purged", "/org-future"] {

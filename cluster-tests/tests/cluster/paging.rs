@@ -1,5 +1,5 @@
 //! Tests that replays and history pages meet exactly, at every position within and between log
-//! entries, on a member and on a thin gateway.
+//! entries, on a member and on a gateway.
 
 use std::time::Duration;
 
@@ -149,7 +149,6 @@ async fn check_event(cluster: &Cluster, node: usize, index: usize) {
 async fn replays_and_history_pages_have_no_gap_or_overlap_at_any_offset() {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
     let mut early = Reader::open(&cluster, GATEWAY).await;
     let start = early.join(json!("a"), json!({})).await;
     publish(&cluster).await;
@@ -178,7 +177,6 @@ async fn a_shortened_backward_page_does_not_report_the_gap_of_older_pages() {
     let spec = ClusterSpec::new(1).gateways(1).flag("--retention", "1s");
     let spec = spec.flag("--retention-by-room", "/#large=last:4,/#binary=last:50");
     let cluster = Cluster::start(&spec).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
     // A page holds half of what a room retains, because of the bytes or of the attachments.
     let large = json!({ "args": ["x".repeat(100_000)] });
     let placeholder = |num| json!({ "_placeholder": true, "num": num });

@@ -16,9 +16,7 @@ const GATEWAY: usize = 1;
 async fn start() -> Cluster {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
     let spec = spec.flag("--memory-limit", "128MiB");
-    let cluster = Cluster::start(&spec).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
-    cluster
+    Cluster::start(&spec).await.unwrap()
 }
 
 /// Publishes one batch with an event for each room.

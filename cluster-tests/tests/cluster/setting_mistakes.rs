@@ -116,7 +116,6 @@ async fn a_removed_room_rule_can_be_put_back_until_the_change_is_confirmed() {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "2");
     let spec = spec.node_flag(MEMBER, "--config", file.to_str().unwrap());
     let mut cluster = Cluster::start(&spec).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
     wait_proposed(&cluster, true).await;
     let namespaces = fill_inboxes(&cluster).await;
 

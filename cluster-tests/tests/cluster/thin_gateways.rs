@@ -36,11 +36,8 @@ async fn metric(cluster: &Cluster, node: usize, name: &str) -> f64 {
     http::metric(&cluster.metrics(node).await, name, &[])
 }
 
-/// Waits until both gateways are thin, and each node holds this many sessions.
-async fn wait_until_thin(cluster: &Cluster, sessions: [f64; 3]) {
-    for gateway in [BUSY, EMPTY] {
-        cluster.wait_thin(gateway).await.unwrap();
-    }
+/// Waits until each node holds this many sessions.
+async fn wait_until_held(cluster: &Cluster, sessions: [f64; 3]) {
     let held = cluster.wait_metric(HELD, |held| held == sessions);
     held.await.unwrap();
 }
@@ -50,7 +47,7 @@ async fn with_small_gateway() -> Cluster {
     let spec = spec().node_flag(MEMBER, "--memory-limit", "2GiB");
     let spec = spec.node_flag(BUSY, "--memory-limit", "128MiB");
     let cluster = Cluster::start(&spec).await.unwrap();
-    wait_until_thin(&cluster, [0.0; 3]).await;
+    wait_until_held(&cluster, [0.0; 3]).await;
     cluster
 }
 
@@ -80,7 +77,7 @@ async fn a_gateway_without_sessions_reads_what_a_member_reads() {
     let revoke = r#"{"token":"stolen"}"#;
     let revoked = http::post(cluster.addrs[EMPTY].api, "/v1/revoke", revoke).await;
     assert_eq!(revoked.unwrap().status, 200);
-    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
+    wait_until_held(&cluster, [2.0, 1.0, 0.0]).await;
 
     for path in [
         "/v1/sockets?all=true",
@@ -135,7 +132,7 @@ async fn an_event_has_one_timestamp_live_in_replays_and_in_the_history() {
         session.join("r").await.unwrap();
         sessions.push((session.auth(), session));
     }
-    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
+    wait_until_held(&cluster, [2.0, 1.0, 0.0]).await;
     sessions[0].1.publish(json!("r"), "e", &[]).await.unwrap();
     for ((auth, mut live), node) in sessions.into_iter().zip([EMPTY, MEMBER]) {
         let at = timestamp(&mut live).await;
@@ -155,7 +152,7 @@ async fn presence_queries_only_the_rooms_that_have_changed() {
     let cluster = Cluster::start(&spec()).await.unwrap();
     let mut bob = open(&cluster, BUSY, "bob").await;
     let mut eve = open(&cluster, EMPTY, "eve").await;
-    wait_until_thin(&cluster, [2.0, 1.0, 1.0]).await;
+    wait_until_held(&cluster, [2.0, 1.0, 1.0]).await;
     for room in 0..30 {
         eve.ask("presence", &[json!(room.to_string())])
             .await
@@ -176,7 +173,7 @@ async fn a_backup_from_a_gateway_has_the_events_of_all_nodes() {
     let mut cluster = Cluster::start(&spec()).await.unwrap();
     let mut bob = open(&cluster, BUSY, "bob").await;
     bob.publish(json!("r"), "saved", &[]).await.unwrap();
-    wait_until_thin(&cluster, [1.0, 1.0, 0.0]).await;
+    wait_until_held(&cluster, [1.0, 1.0, 0.0]).await;
     let file = cluster.folder().join("backup");
     let (api, to) = (cluster.addrs[EMPTY].api.to_string(), file.to_str().unwrap());
     roomcast(&["backup", "--api", &api, "--to", to])
@@ -203,7 +200,7 @@ async fn events_go_only_to_the_gateways_that_have_their_room() {
     let mut bob = open(&cluster, BUSY, "bob").await;
     let mut eve = open(&cluster, EMPTY, "eve").await;
     bob.join("r").await.unwrap();
-    wait_until_thin(&cluster, [3.0, 1.0, 1.0]).await;
+    wait_until_held(&cluster, [3.0, 1.0, 1.0]).await;
     let applied = metric(&cluster, EMPTY, "roomcast_entries_applied_total").await;
     for _ in 0..20 {
         ann.publish(json!("r"), "logged", &[]).await.unwrap();
@@ -232,7 +229,7 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
     }
     // In the second half of the limit, a user may create two rooms and join any that exists.
     let mut bob = open(&cluster, BUSY, "bob").await;
-    wait_until_thin(&cluster, [2.0, 1.0, 0.0]).await;
+    wait_until_held(&cluster, [2.0, 1.0, 0.0]).await;
     for (room, is_allowed) in [("a", true), ("b", true), ("c", false), ("7", true)] {
         let ack = bob.ask("join", &[json!(room)]).await.unwrap();
         assert_eq!(ack["ok"], is_allowed, "{room}: {ack}");
@@ -248,7 +245,7 @@ async fn the_limit_on_rooms_counts_the_rooms_of_other_nodes() {
 async fn the_first_client_of_a_namespace_starts_in_the_rooms_of_its_connect() {
     let cluster = Cluster::start(&spec().flag("--rooms-per-namespace", "64")).await;
     let cluster = cluster.unwrap();
-    wait_until_thin(&cluster, [0.0; 3]).await;
+    wait_until_held(&cluster, [0.0; 3]).await;
     let members = members_after_connect(&cluster, "r").await;
     assert_eq!(members["count"], 1, "{members}");
 }

@@ -266,7 +266,6 @@ async fn a_request_for_new_tokens_reaches_the_clients_of_a_member_and_a_gateway(
     let spec = spec.flag("--jwt-secret-file", secret.path().to_str().unwrap());
     let cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
-    cluster.wait_thin(1).await.unwrap();
     let (auth, mut sessions) = (fresh("ada", "red"), Vec::new());
     for node in &cluster.addrs {
         let mut session = Session::open(node.client, "", &auth).await.unwrap();

@@ -1,4 +1,4 @@
-//! Counts the reads that presence and idle streams cause, on a member and on a thin gateway. They
+//! Counts the reads that presence and idle streams cause, on a member and on a gateway. They
 //! must not grow with the number of watched rooms or of idle streams.
 
 use std::time::Duration;
@@ -24,9 +24,7 @@ const ROOMS_PER_SOCKET: usize = 20;
 async fn start(flags: &[(&str, &str)]) -> Cluster {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
     let add = |spec: ClusterSpec, (name, value): &(&str, &str)| spec.flag(name, value);
-    let cluster = Cluster::start(&flags.iter().fold(spec, add)).await.unwrap();
-    cluster.wait_thin(GATEWAY).await.unwrap();
-    cluster
+    Cluster::start(&flags.iter().fold(spec, add)).await.unwrap()
 }
 
 async fn open(cluster: &Cluster, node: usize, identity: &str) -> Session {

@@ -130,3 +130,10 @@ pub(crate) fn event(position: Position, rooms: &[&str], except: &[&str]) -> Even
         request: None,
     }
 }
+
+/// A snapshot in the form that `StateMachine::restore_from` takes.
+pub(crate) fn loaded(
+    snapshot: bytes::Bytes,
+) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, roomcast_raft::RestoreError>> {
+    Box::pin(std::future::ready(Ok(snapshot)))
+}

@@ -22,51 +22,19 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Returns an immutable view of the current state. This is cheap and never blocks apply.
     /// Returns `None` while the state has no encoding, which postpones snapshots and comparisons.
     fn freeze(&self) -> Option<Box<dyn FrozenState>>;
-    /// Replaces the state with a snapshot. No effects are reported for its contents.
-    async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError>;
-    /// Like [`Self::restore`], but loads the snapshot only when it is needed.
+    /// Replaces the state with a snapshot, which it loads only when it is ready for it. No effects
+    /// are reported for its contents.
     async fn restore_from(
         &self,
         load: BoxFuture<'static, Result<Bytes, RestoreError>>,
-    ) -> Result<(), RestoreError> {
-        let snapshot = load.await?;
-        self.restore(snapshot).await
-    }
-    /// Strips from an applied command the parts that a gateway does not need to reach the same
-    /// state. Returns `None` if the gateway needs the whole command.
-    fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {
-        let _ = (gateway, command);
-        None
-    }
+    ) -> Result<(), RestoreError>;
     /// Whether the state may refer to entries that the log lacks, because a snapshot has replaced
     /// it. A running voter keeps its vote until half of the remaining voters lack none.
-    fn lacks_entries(&self) -> bool {
-        false
-    }
+    fn lacks_entries(&self) -> bool;
     /// The epoch of the applied log; 0 if it has none.
-    fn log_epoch(&self) -> u64 {
-        0
-    }
-    /// What this state follows, if the node is a gateway.
-    fn following(&self) -> Following {
-        Following::Entries
-    }
-    /// Applies a page of effects on a gateway, which is thin afterwards.
-    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
-        let _: Bytes = page;
-        Err(RestoreError("this state needs every entry".to_owned()))
-    }
-}
-
-/// What a gateway needs from a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Following {
-    /// Every entry, because the gateway holds the whole state.
-    Entries,
-    /// The gateway has no state or the whole state, and prefers effects.
-    Either,
-    /// The effects that concern it, because the gateway is thin.
-    Effects,
+    fn log_epoch(&self) -> u64;
+    /// Applies a page of effects. A gateway calls only this method, and a member never calls it.
+    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError>;
 }
 
 /// The result of [`StateMachine::apply_effects`].

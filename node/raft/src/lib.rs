@@ -76,7 +76,7 @@ mod tests;
 
 pub use absence::Absence;
 pub use api::{
-    ChangeError, Committed, Config, EffectsApplied, FatalHook, Following, FrozenState, GroupStatus,
+    ChangeError, Committed, Config, EffectsApplied, FatalHook, FrozenState, GroupStatus,
     MissingEvents, ProposeError, ReadError, RestoreError, SnapshotError, StartError, StateMachine,
     exit_process,
 };

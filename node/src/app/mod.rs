@@ -262,12 +262,12 @@ struct Node {
     draining: CancellationToken,
 }
 
-/// Divides a memory limit for a role. A gateway holds the whole state only for an application.
-pub(crate) fn memory_of(role: Role, limit: u64, has_application: bool) -> Arc<Memory> {
+/// Divides a memory limit for a role. A gateway holds no whole state.
+pub(crate) fn memory_of(role: Role, limit: u64) -> Arc<Memory> {
     match role {
         Role::Core => Memory::of_core(limit),
         Role::All => Memory::new(limit, true),
-        Role::Gateway => Memory::new(limit, has_application),
+        Role::Gateway => Memory::new(limit, false),
     }
 }
 
@@ -278,7 +278,6 @@ impl Node {
         tls: PortTls,
         clients: &ClientAccess,
         limit: u64,
-        has_application: bool,
     ) -> Self {
         if let Some(tokens) = &clients.tokens {
             tokens.fit_cache_to(limit);
@@ -288,7 +287,7 @@ impl Node {
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
         let diagnostics = Arc::new(Diagnostics::new(config.identity.node_id, metrics.clone()));
         Self {
-            memory: memory_of(config.role, limit, has_application),
+            memory: memory_of(config.role, limit),
             handle: Arc::new(NodeHandle::new(
                 config,
                 clients.tokens.clone(),
@@ -356,7 +355,6 @@ fn cluster_startup(
     peer: TcpListener,
     entropy: Entropy,
     node: &Node,
-    has_application: bool,
 ) -> Startup {
     let members = config.identity.initial_cluster.iter();
     // With port 0 the system chose the port, so the configured member list cannot contain it.
@@ -405,7 +403,6 @@ fn cluster_startup(
         outside,
         supported_level: (config.raft.feature_level_max)
             .unwrap_or(edge::tuned("feature_level", FEATURE_LEVEL.into()) as u32),
-        has_application,
         parser: config.engine.parser,
         entropy,
     }

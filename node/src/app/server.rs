@@ -56,8 +56,6 @@ pub struct ServerBuilder {
     gate: Option<Gate>,
     /// Whether the application sets up logging itself.
     without_log: bool,
-    /// Whether code outside this crate can get a handle to the node, and so read its state.
-    has_application: bool,
     /// Whether other code of this process can use memory beyond `memory_limit`.
     shares_process: bool,
     /// The peer port, if the caller has already bound it.
@@ -230,7 +228,7 @@ impl ServerBuilder {
         tls.watch(&tasks);
         let memory_limits = MemoryLimits::new(config.memory_limit, self.shares_process);
         let limit = memory_limits.of_node();
-        let node = Node::new(&config, metrics, tls, &clients, limit, self.has_application);
+        let node = Node::new(&config, metrics, tls, &clients, limit);
         let state_record = stored_state::check(&config, &node.memory)?;
         let auth = serve_api(&config, &node, api, &tasks)?;
         node.config_report.watch_key_files(&tasks);
@@ -251,7 +249,7 @@ impl ServerBuilder {
             tasks.child(),
         )?;
         let remembered = remembered(&config);
-        let start = cluster_startup(&config, peer, entropy, &node, self.has_application);
+        let start = cluster_startup(&config, peer, entropy, &node);
         let cluster = Cluster::join(start).await?;
         // A node that joined through seeds learns its ID only now.
         let node_id = cluster.consensus().node_id();
@@ -289,9 +287,6 @@ impl ServerBuilder {
     /// # Errors
     /// See [`ServerBuilder::start`].
     pub async fn run(self) -> Result<(), ServeError> {
-        let mut builder = self;
-        // The caller gets no `Server`, so only its handlers can reach the node.
-        builder.has_application = builder.namespaces.is_some();
         let mut signals = EndSignals::take()?;
         let hangups = process::listen_for_sighup()?;
         let server = tokio::select! {
@@ -300,7 +295,7 @@ impl ServerBuilder {
                 tracing::info!(signal, "received a shutdown signal during startup");
                 return Ok(());
             }
-            server = builder.start() => server?,
+            server = self.start() => server?,
         };
         server.until(signals, hangups).await;
         Ok(())
@@ -447,7 +442,6 @@ impl Server {
             state: Extensions::new(),
             gate: None,
             without_log: false,
-            has_application: true,
             shares_process: true,
             peer: None,
             reload: None,

@@ -38,7 +38,7 @@ impl ActiveNamespaces {
             limit: 0,
             include_away: true,
         };
-        // A thin gateway knows only the namespaces that `learn` has found.
+        // A gateway knows only the namespaces that `learn` has found.
         let count = |state: &LocalState| Some(state.whole()?.members(&sessions).count);
         let has_sessions = cluster.group_of(namespace).with_state(count) > Some(0);
         if has_sessions {
@@ -59,7 +59,7 @@ impl ActiveNamespaces {
 }
 
 /// Records the active namespaces after this node has caught up. Their clients may reach this node
-/// only later. A gateway repeats this, because a thin one does not see other nodes' sessions.
+/// only later. A gateway repeats this, because it does not see other nodes' sessions.
 pub(super) async fn learn(hub: Arc<Hub>) {
     loop {
         for group in hub.cluster.groups() {

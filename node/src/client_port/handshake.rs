@@ -301,17 +301,18 @@ fn upgrade(
     Ok(response)
 }
 
-/// Negotiates compression, if this node, the client and the session's owner all support it.
+/// Negotiates compression, if this node and the client support it.
 fn negotiate(
     shared: &Shared,
     request: &HeaderMap,
     purpose: &mut Purpose,
 ) -> Option<(Deflate, HeaderValue)> {
     let bytes_min = shared.engine.wire().compression_bytes_min?;
-    Deflate::negotiate(request, bytes_min).filter(|(deflate, _)| match purpose {
-        Purpose::UpgradeElsewhere(_, owner, _) => owner.use_compression(*deflate),
-        Purpose::New(..) | Purpose::Upgrade(_) => true,
-    })
+    let (deflate, header) = Deflate::negotiate(request, bytes_min)?;
+    if let Purpose::UpgradeElsewhere(_, owner, _) = purpose {
+        owner.use_compression(deflate);
+    }
+    Some((deflate, header))
 }
 
 fn request_kind<B>(request: &Request<B>) -> RequestKind {

@@ -17,7 +17,7 @@ use super::delivery_status::{DeliveryStatus, Finding, ProgressReports};
 use super::explanation::{ExplainQuery, Explanation, Line, Severity, Subject};
 use super::session_history;
 
-/// Builds the explanation for a query from this node's view of the namespace's group. A thin
+/// Builds the explanation for a query from this node's view of the namespace's group. A
 /// gateway asks a member for it.
 pub(super) async fn explain(cluster: &Cluster, query: ExplainQuery) -> Result<Explanation, String> {
     let group = cluster.group_of(&query.namespace);

@@ -1,4 +1,4 @@
-//! Builds the paths of requests for diagnostics, for the command line and for thin gateways.
+//! Builds the paths of requests for diagnostics, for the command line and for gateways.
 
 /// Percent-encodes one byte of a query value.
 pub(crate) fn percent_encode(byte: u8) -> String {

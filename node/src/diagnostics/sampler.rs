@@ -119,7 +119,7 @@ fn states(cluster: &Cluster) {
     metrics::log_memory_bytes().set(memory as f64);
     for group in cluster.groups() {
         let label = group.id.to_string();
-        // A gateway that has become thin must not keep its last values.
+        // A gateway reports the values of an empty state.
         let view = group.replica.whole_view().unwrap_or_default();
         let counts = view.counts();
         metrics::backlog(label.clone()).set(f64::from(u8::from(view.has_backlog())));

@@ -121,7 +121,7 @@ impl RoomLimit {
         let charge = self.pending.charge(&namespace, new.len());
         drop(turn);
         let pending = self.pending.held_by(&namespace);
-        // A thin gateway's own count can be old, unless it has changed during this request.
+        // A gateway's own count can be old, unless it has changed during this request.
         let count = match socket.room_count() {
             now if now == local_count => count,
             now => now.max(count),

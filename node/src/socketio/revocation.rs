@@ -120,7 +120,7 @@ impl Io {
     }
 }
 
-pub(super) fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
+fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocations {
     Revocations {
         after,
         limit,
@@ -129,7 +129,7 @@ pub(super) fn revocations_query(after: Option<Revoked>, limit: usize) -> Revocat
 }
 
 /// Merges the revocations of all groups, and returns the first `limit`.
-pub(super) fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<ActiveRevocation> {
+fn merge(lists: Vec<Vec<(Revoked, u64, u64)>>, limit: usize) -> Vec<ActiveRevocation> {
     let group_count = lists.len();
     // The issue time and the remaining microseconds in each group.
     let mut found: BTreeMap<Revoked, Vec<(u64, u64)>> = BTreeMap::new();

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use roomcast::{Io, Namespace, OperationError, Reply, ServeConfig, Server, Socket};
+use roomcast::{
+    Io, Namespace, OperationError, RemoteSocket, Reply, Revocation, ServeConfig, Server, Socket,
+};
 use roomcast_client::Notice;
-use roomcast_testkit::wait::until_within;
+use roomcast_testkit::wait::{ensure, eventually, until_within};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -69,10 +71,11 @@ impl Cluster {
             _dirs: dirs,
         };
         cluster
-            .until("three are seen", |io| io.to("r").fetch_sockets().len() == 3)
+            .until("three are seen", "r", |all| all.len() == 3)
             .await;
-        let is_quiet = |io: &Io| io.to("quiet").fetch_sockets().len() == 1;
-        cluster.until("one is quiet", is_quiet).await;
+        cluster
+            .until("one is quiet", "quiet", |all| all.len() == 1)
+            .await;
         cluster
     }
 
@@ -81,10 +84,13 @@ impl Cluster {
         self.servers[0].io().of("/app")
     }
 
-    /// Waits until a condition holds on every node's replica.
-    async fn until(&self, what: &str, is: impl Fn(&Io) -> bool) {
-        let holds = || self.servers.iter().all(|it| is(&it.io().of("/app")));
-        until_within(LIMIT, what, holds).await;
+    /// Waits until every node lists sockets of a room that meet a condition.
+    async fn until(&self, what: &str, room: &str, is: impl Fn(&[RemoteSocket]) -> bool) {
+        for server in &self.servers {
+            let room = server.io().of("/app").to(room);
+            let attempt = || async { ensure(is(&room.fetch_sockets().await.expect("read")), what) };
+            eventually(LIMIT, Duration::from_millis(5), attempt).await;
+        }
     }
 
     async fn end(self) {
@@ -114,6 +120,11 @@ fn application(gone: &Arc<Mutex<Vec<String>>>) -> Namespace {
     let namespace = Namespace::new()
         .on_connect(|socket: Socket| socket.join("r"))
         .on("join", |socket: Socket, room: String| socket.join(room))
+        .on("private?", |socket: Socket, room: String| async move {
+            let is_private = socket.is_socket_room(&room).await?;
+            let (page, _) = socket.members(&room, None, 10, true).await?;
+            Ok::<_, OperationError>(Reply(json!({ "private": is_private, "count": page.count })))
+        })
         .on_server("add", |io: Io, (a, b): (u32, u32)| async move {
             Reply((io.namespace().to_owned(), a + b))
         })
@@ -131,7 +142,7 @@ fn application(gone: &Arc<Mutex<Vec<String>>>) -> Namespace {
 }
 
 #[tokio::test]
-async fn a_gateway_with_an_application_holds_the_sockets_of_all_nodes() {
+async fn an_application_on_a_gateway_reads_what_a_member_reads() {
     let mut cluster = Cluster::start().await;
     let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await;
     let peer = peer.expect("a free port");
@@ -150,10 +161,32 @@ async fn a_gateway_with_an_application_holds_the_sockets_of_all_nodes() {
     timeout(LIMIT, gateway.ready()).await.expect("it is ready");
     let mut joe = Person::join(&gateway, "joe").await;
     cluster.servers.push(gateway);
-    let has_all = |io: &Io| io.to("r").fetch_sockets().len() == 4;
-    cluster.until("every node lists four", has_all).await;
+    cluster
+        .until("every node lists four", "r", |all| all.len() == 4)
+        .await;
     cluster.io().to("r").emit("e", 1).await.expect("written");
     assert_eq!(joe.heard().await, json!(["e", 1]));
+
+    let (member, io) = (cluster.io(), cluster.servers[3].io().of("/app"));
+    let revocation = Revocation::of_identity("zoe");
+    io.revoke(revocation).await.expect("written");
+    let revoked = io.revocations().await.expect("read");
+    assert_eq!(revoked[0].identity.as_deref(), Some("zoe"));
+    let all = io.fetch_sockets().await.expect("read");
+    assert_eq!(all, member.fetch_sockets().await.expect("read"));
+    let (first, next) = io.to("r").fetch_page(None, 3).await.expect("read");
+    let (rest, end) = io.to("r").fetch_page(next, 3).await.expect("read");
+    assert_eq!(([first, rest].concat(), end), (all.clone(), None));
+    let rooms = io.rooms(None, 10).await.expect("read");
+    assert_eq!(rooms, [("quiet".into(), 1), ("r".into(), 4)]);
+    let (page, _) = io.members("quiet", None, 10, false).await.expect("read");
+    assert_eq!(page.members[0].identity.as_deref(), Some("eve"));
+    let unused = roomcast::ids::SocketId([7; 16]).to_string();
+    let private_rooms = all.iter().map(|socket| (&*socket.id, true, 1));
+    for (room, is_private, count) in private_rooms.chain([("r", false, 4), (&*unused, false, 0)]) {
+        let expected = json!({ "private": is_private, "count": count });
+        assert_eq!(joe.ask("private?", room).await, expected, "{room}");
+    }
     let gateway = cluster.servers.pop().expect("it was added");
     timeout(LIMIT, gateway.shutdown()).await.expect("it ends");
     cluster.end().await;
@@ -187,7 +220,13 @@ async fn sockets_of_all_nodes_join_and_leave_at_one_position() {
             assert_eq!(person.heard().await, json!(["e", number]));
         }
     }
-    let own = io.to("quiet").fetch_sockets().remove(0).id;
+    let own = io
+        .to("quiet")
+        .fetch_sockets()
+        .await
+        .expect("read")
+        .remove(0)
+        .id;
     let refused = io.sockets_leave(own).await;
     assert_eq!(refused, Err(OperationError::Invalid), "a socket's own room");
     cluster.end().await;
@@ -230,13 +269,14 @@ async fn disconnect_sockets_reaches_exactly_the_targeted_sockets_on_all_nodes() 
         }
     }
     cluster
-        .until("one is left", |io| io.fetch_sockets().len() == 1)
+        .until("one is left", "r", |all| all.len() == 1)
         .await;
     io.emit("still", ()).await.expect("written");
     assert_eq!(cluster.people[2].heard().await, json!(["still"]));
-    cluster
-        .until("handlers are told", |_| cluster.gone.lock().len() >= 2)
-        .await;
+    until_within(LIMIT, "handlers are told", || {
+        cluster.gone.lock().len() >= 2
+    })
+    .await;
     let gone = cluster.gone.lock().clone();
     let expected = ["ann", "ben"].map(|name| format!("{name}: server namespace disconnect"));
     assert_eq!(
@@ -250,6 +290,8 @@ async fn disconnect_sockets_reaches_exactly_the_targeted_sockets_on_all_nodes() 
     assert!(!cluster.people[0].connected().await.recovered);
     let back = io
         .fetch_sockets()
+        .await
+        .expect("read")
         .into_iter()
         .find(|s| s.identity.as_deref() == Some("ann"));
     io.to(back.expect("ann is back").id)
@@ -265,32 +307,39 @@ async fn disconnect_sockets_reaches_exactly_the_targeted_sockets_on_all_nodes() 
 async fn operations_include_away_sessions_and_socket_data_is_replicated() {
     let mut cluster = Cluster::start().await;
     let io = cluster.io();
-    let eve = io.to("quiet").fetch_sockets().remove(0);
+    let eve = io
+        .to("quiet")
+        .fetch_sockets()
+        .await
+        .expect("read")
+        .remove(0);
     let id = roomcast_types::ids::SocketId::parse(&eve.id).expect("an id");
     io.set_data(id, json!({ "hat": "blue" }))
         .await
         .expect("written");
     let blue = Some(json!({ "hat": "blue" }));
     cluster
-        .until("a blue hat", |io| {
-            io.to("quiet").fetch_sockets()[0].data == blue
-        })
+        .until("a blue hat", "quiet", |all| all[0].data == blue)
         .await;
     let long = io.set_data(id, "x".repeat(5_000)).await;
     assert_eq!(long, Err(OperationError::Invalid));
 
     drop(cluster.people.remove(2));
-    let is_away = |io: &Io| io.to("quiet").fetch_sockets().iter().all(|s| !s.connected);
-    cluster.until("eve is away", is_away).await;
+    cluster
+        .until("eve is away", "quiet", |all| {
+            all.iter().all(|it| !it.connected)
+        })
+        .await;
     io.to("quiet").sockets_join("later").await.expect("written");
-    let joined = |io: &Io| io.to("later").fetch_sockets().len() == 1;
-    cluster.until("she is in a room more", joined).await;
+    cluster
+        .until("she is in a room more", "later", |all| all.len() == 1)
+        .await;
     io.to("later")
         .disconnect_sockets(false)
         .await
         .expect("written");
     cluster
-        .until("she is gone", |io| io.fetch_sockets().len() == 2)
+        .until("she is gone", "r", |all| all.len() == 2)
         .await;
     let gone = io.set_data(id, ()).await;
     assert_eq!(gone, Err(OperationError::Gone));

@@ -210,10 +210,15 @@ async fn ann_and_ben_come_and_go(nodes: &Nodes) {
     for person in [&ann, &ben] {
         person.ask("join", "a").await;
     }
+    let all = nodes.io(1).fetch_sockets().await.expect("read");
     let id = |name: &str| {
-        let all = nodes.io(1).fetch_sockets().into_iter();
-        let found = all.filter(|socket| socket.identity.as_deref() == Some(name));
-        found.map(|socket| socket.id).next().expect("it is there")
+        let found = all
+            .iter()
+            .filter(|socket| socket.identity.as_deref() == Some(name));
+        found
+            .map(|socket| socket.id.clone())
+            .next()
+            .expect("it is there")
     };
     let (ann_id, ben_id) = (id("ann"), id("ben"));
     io.to("a").emit("e", 1).await.expect("written");
@@ -226,7 +231,12 @@ async fn ann_and_ben_come_and_go(nodes: &Nodes) {
     io.to("a").sockets_join("b").await.expect("written");
     drop(ben);
     loop {
-        let sockets = nodes.io(1).to(&*ben_id).fetch_sockets();
+        let sockets = nodes
+            .io(1)
+            .to(&*ben_id)
+            .fetch_sockets()
+            .await
+            .expect("read");
         if sockets.iter().all(|socket| !socket.connected) {
             break;
         }
@@ -391,7 +401,7 @@ async fn the_event_stream_has_no_gaps_or_duplicates_while_nodes_restart() {
             .expect("written");
         nodes.start_again(2 - round).await;
         let left = 6 + 3 * round;
-        while nodes.io(0).fetch_sockets().len() != left {
+        while nodes.io(0).fetch_sockets().await.expect("read").len() != left {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

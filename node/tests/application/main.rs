@@ -1,7 +1,5 @@
 //! Tests Rust applications end to end: a server from the builder, and our client over loopback.
 
-#![allow(clippy::disallowed_methods, reason = "this is an application")]
-
 mod cluster;
 mod follow;
 mod node;

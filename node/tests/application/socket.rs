@@ -254,7 +254,7 @@ async fn a_socket_exposes_its_identity_data_and_rooms() {
 async fn all_sockets_are_listed_from_the_replicated_state() {
     let mut three = Three::start().await;
     let io = three.io();
-    let mut all = io.fetch_sockets();
+    let mut all = io.fetch_sockets().await.expect("read");
     all.sort_by_key(|socket| socket.identity.clone());
     let names: Vec<_> = all
         .iter()
@@ -266,15 +266,23 @@ async fn all_sockets_are_listed_from_the_replicated_state() {
         (&all[0].data, all[0].connected),
         (&Some(json!({ "hat": "red" })), true)
     );
-    let quiet = io.to("r").except(&all[0].id).fetch_sockets();
+    let quiet = io
+        .to("r")
+        .except(&all[0].id)
+        .fetch_sockets()
+        .await
+        .expect("read");
     assert_eq!(quiet.len(), 2);
-    let rooms: Vec<_> = io.rooms(None, 10).into_iter().collect();
+    let rooms = io.rooms(None, 10).await.expect("read");
     assert_eq!(
         rooms,
         [("late".into(), 1), ("quiet".into(), 1), ("r".into(), 3)]
     );
-    assert_eq!(io.rooms(Some("late"), 1), [("quiet".into(), 1)]);
-    let (page, _) = io.members("quiet", None, 10, false);
+    assert_eq!(
+        io.rooms(Some("late"), 1).await.expect("read"),
+        [("quiet".into(), 1)]
+    );
+    let (page, _) = io.members("quiet", None, 10, false).await.expect("read");
     assert_eq!(
         (page.count, page.members[0].identity.as_deref()),
         (1, Some("eve"))

@@ -1,7 +1,6 @@
 //! Tests namespaces that a backend serves, with one node, raw protocol clients and a scripted
 //! backend.
 
-#![allow(clippy::disallowed_methods, reason = "this is an application")]
 #![allow(
     clippy::unwrap_used,
     reason = "tests and their helpers fail by panicking"

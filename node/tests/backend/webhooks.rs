@@ -263,7 +263,7 @@ async fn a_webhook_can_admit_join_emit_and_acknowledge() {
     assert_eq!(event["socket"]["data"], json!({ "hat": "red" }));
     let io = stage.server.io().of("/app");
     assert_eq!(
-        io.to("lobby").fetch_sockets(),
+        io.to("lobby").fetch_sockets().await.expect("read"),
         [],
         "it left before its client was answered"
     );
@@ -493,7 +493,17 @@ async fn an_invalid_operation_does_not_cancel_a_leave_or_a_disconnect() {
     }
     ask(&socket, "enter", Value::Null).await;
     assert_eq!(ask(&socket, "exit", Value::Null).await["ok"], false);
-    assert_eq!(stage.server.io().of("/app").to("a").fetch_sockets(), []);
+    assert_eq!(
+        stage
+            .server
+            .io()
+            .of("/app")
+            .to("a")
+            .fetch_sockets()
+            .await
+            .expect("read"),
+        []
+    );
     socket.emit("ban", Args::new()).expect("it is connected");
     stage.application.asked("disconnect", 1).await;
     stage.end().await;
@@ -529,8 +539,7 @@ async fn a_broadcast_is_stored_once_even_if_its_sender_has_left() {
     let (client, release, emit) = hold_first_event(&stage).await;
     client.close().await;
     let io = stage.server.io().of("/app");
-    let has_left = || io.everyone().fetch_sockets().is_empty();
-    roomcast_testkit::wait::until("the session has ended", has_left).await;
+    until_empty(&io).await;
     release.notify_one();
     stage.application.asked("disconnect", 1).await;
     assert_eq!(stored_events(&stage).await, 1);
@@ -613,14 +622,25 @@ async fn a_session_that_loses_its_connection_before_its_rooms_is_not_recovered()
     let (wire, connected) = open(json!({})).await;
     stage.application.asked("connected", 1).await;
     let io = stage.server.io().of("/app");
-    let sessions = || io.everyone().fetch_sockets().len();
-    assert_eq!(sessions(), 1);
+    assert_eq!(io.fetch_sockets().await.expect("read").len(), 1);
     drop(wire);
-    roomcast_testkit::wait::until("the connection has ended", || sessions() == 0).await;
+    until_empty(&io).await;
     release.notify_one();
 
     let _wire = open(json!({ "pid": connected.text("/pid").unwrap() })).await;
     let (_, second) = stage.application.asked("connected", 2).await.remove(1);
     assert_eq!(second["recovered"], false);
     stage.end().await;
+}
+
+/// Waits until a namespace has no session.
+async fn until_empty(io: &roomcast::Io) {
+    use roomcast_testkit::wait::{ensure, eventually};
+    let attempt = || async {
+        ensure(
+            io.fetch_sockets().await.expect("read").is_empty(),
+            "a session remains",
+        )
+    };
+    eventually(LIMIT, std::time::Duration::from_millis(5), attempt).await;
 }

@@ -79,7 +79,6 @@ impl<'a> Nodes<'a> {
             nodes.confine(index)?;
         }
         nodes.cluster.wait_all_ready().await?;
-        nodes.cluster.wait_thin(GATEWAY).await?;
         Ok(nodes)
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::process::NodeProcess;
-use roomcast_cluster_tests::reference::{Additions, GATEWAY, Reference};
+use roomcast_cluster_tests::reference::{Additions, Reference};
 use roomcast_load::socket::LeanSocket;
 
 use super::{Settings, echo, fan_out, idle, latency, rooms};
@@ -150,13 +150,12 @@ async fn on_reference(part: &str, settings: &Settings, report: &mut Report) -> i
     .await
 }
 
-/// Starts the reference deployment. The gateway starts last, so that it is thin.
+/// Starts the reference deployment. The gateway starts last.
 pub(super) async fn start_reference(reference: &Reference) -> io::Result<Cluster> {
     let spec = reference_spec(reference);
     let mut cluster = Cluster::prepare(&spec)?;
     cluster.run(&spec.clone().gateways(0)).await?;
     cluster.join(&spec).await?;
-    cluster.wait_thin(GATEWAY).await?;
     Ok(cluster)
 }
 

@@ -240,7 +240,7 @@ async fn replicas_agree(run: &Run) -> Result<(), String> {
         let groups = status.ok_or("a node does not respond")?.groups;
         let counted = groups.iter().map(|it| (it.applied, it.connected, it.away));
         positions.insert(Vec::from_iter(counted));
-        // A thin gateway has no hash.
+        // A gateway has no hash.
         if node.is_member() || groups.iter().all(|it| !it.hash.is_empty()) {
             hashes.insert(Vec::from_iter(groups.into_iter().map(|it| it.hash)));
         }

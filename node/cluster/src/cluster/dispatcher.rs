@@ -133,7 +133,7 @@ impl PeerHandler for PeerDispatcher {
         let cluster = self.cluster()?;
         let views = cluster.groups().iter().map(|it| it.replica.whole_view());
         let views: Option<Vec<_>> = views.collect();
-        let views = views.ok_or_else(|| Status::unavailable("this node is a thin gateway"))?;
+        let views = views.ok_or_else(|| Status::unavailable("this node is a gateway"))?;
         let demand = MemoryDemand::of(&views);
         // The groups learn a new limit one by one. Any limit above the lowest counts as raised.
         let limits = views.iter().filter_map(|view| view.memory_limit());

@@ -119,7 +119,7 @@ impl Cluster {
         tracker.map_or_else(Vec::new, |tracker| tracker.given())
     }
 
-    /// The grace periods that run now. A thin gateway knows none.
+    /// The grace periods that run now. A gateway knows none.
     #[must_use]
     pub fn grace(&self) -> GraceSummary {
         grace::summary(&self.local)
@@ -128,7 +128,7 @@ impl Cluster {
     /// Counts the events that a change of the settings would remove from each group.
     ///
     /// # Errors
-    /// A human-readable reason, if this node is a thin gateway or lacks a lease.
+    /// A human-readable reason, if this node is a gateway or lacks a lease.
     pub async fn preview_settings(&self, proposed: Settings) -> Result<Vec<Removals>, String> {
         grace::preview(&self.local, &self.scanning, proposed).await
     }
@@ -137,7 +137,7 @@ impl Cluster {
     /// those periods once this node has applied their end.
     ///
     /// # Errors
-    /// If this node is a thin gateway, lacks a lease or times out.
+    /// If this node is a gateway, lacks a lease or times out.
     pub async fn confirm_settings(&self) -> Result<GraceSummary, CommandError> {
         grace::confirm(&self.local).await
     }
@@ -169,16 +169,14 @@ impl Cluster {
         &self.local.groups
     }
 
-    /// The most recently computed hash of a group's state. A thin gateway has none, even if it
-    /// computed one while it was full.
+    /// The most recently computed hash of a group's state. A gateway has none.
     #[must_use]
     pub fn last_digest(&self, group: GroupId) -> Option<Digest> {
-        let last = self.digests.last(group);
-        last.filter(|_| !self.consensus().is_thin(group))
+        self.digests.last(group)
     }
 
     /// Hashes a group's state, which takes as long as a snapshot. Returns `None` if the group does
-    /// not exist, or if the node is a thin gateway or is shutting down.
+    /// not exist, or if the node is a gateway or is shutting down.
     pub async fn digest(&self, group: GroupId) -> Option<Digest> {
         self.digests.now(self.group(group)?).await
     }
@@ -189,7 +187,7 @@ impl Cluster {
         &self.consensus().peers().memory
     }
 
-    /// The memory that the states of all groups count for; 0 on a thin gateway.
+    /// The memory that the states of all groups count for; 0 on a gateway.
     #[must_use]
     pub fn state_bytes(&self) -> u64 {
         self.groups()

@@ -34,7 +34,6 @@ impl Startup {
             settings: Settings::DEFAULT.to_command(),
             outside: Outside::default(),
             supported_level: FEATURE_LEVEL,
-            has_application: true,
             parser: Parser::Json,
         }
     }

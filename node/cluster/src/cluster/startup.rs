@@ -32,7 +32,7 @@ use crate::peers::server_events::ServerEvents;
 use crate::propose::submissions::WriteMemory;
 use crate::propose::window::Window;
 use crate::replica::updates::UpdateBudget;
-use crate::replica::{Applied, Holding, Replica};
+use crate::replica::{Applied, Replica};
 use crate::tasks::digest::Digests;
 use crate::tasks::erasure::Erasures;
 use crate::tasks::{backfill, expiries, leaders, migration, renewal, retention, settings};
@@ -55,30 +55,25 @@ pub struct Startup {
     pub outside: Outside,
     /// The highest feature level that this node agrees to.
     pub supported_level: u32,
-    /// Whether an application runs on this node. It reads the whole state synchronously.
-    pub has_application: bool,
     /// The packet encoding that this node's clients use.
     pub parser: Parser,
     /// The node's only source of random numbers.
     pub entropy: Entropy,
 }
 
-impl Startup {
-    fn may_be_thin(&self) -> bool {
-        !self.has_application
-    }
-}
-
 /// Creates a group's replica and the queue of its effects.
 fn new_replica(
     group: GroupId,
-    holding: Holding,
+    is_gateway: bool,
     memory: &Memory,
     budget: &Arc<UpdateBudget>,
     turn: &Arc<tokio::sync::Mutex<()>>,
 ) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
     let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
-    let replica = Replica::new(group, effects).holding(holding, memory);
+    let mut replica = Replica::new(group, effects);
+    if is_gateway {
+        replica = replica.on_gateway(memory);
+    }
     let replica = replica.within(budget).restoring_in(turn);
     (Arc::new(replica.queuing(memory.effects_bytes())), applied)
 }
@@ -96,14 +91,14 @@ impl Cluster {
     }
 
     async fn start_parts(start: Startup) -> Result<Arc<Self>, StartError> {
-        let holding = Holding::of(&start.consensus, start.may_be_thin());
+        let is_gateway = start.consensus.is_gateway;
         let peers = Arc::new(PeerDispatcher::default());
         let (created, memory) = (Mutex::new(Vec::new()), Arc::clone(&start.memory));
         let window = Window::new(&start.consensus.timings, memory.log_queue_bytes() / 2);
         let budget = UpdateBudget::new(memory.gateway_update_bytes());
         let turn = Arc::new(tokio::sync::Mutex::new(()));
         let machine = |group| {
-            let (replica, applied) = new_replica(group, holding, &memory, &budget, &turn);
+            let (replica, applied) = new_replica(group, is_gateway, &memory, &budget, &turn);
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };

@@ -66,7 +66,7 @@ pub struct Group {
 #[derive(Debug)]
 pub struct GroupParts {
     pub replica: Arc<Replica>,
-    /// `None` on a thin gateway.
+    /// `None` on a gateway.
     leadership: Option<Arc<Leadership>>,
     pub(crate) lease: Arc<Lease>,
     pub(crate) pending: Arc<PendingBatches>,
@@ -243,7 +243,7 @@ impl Group {
         self.replica.with_state(at)
     }
 
-    /// Reads the whole state, on a replica if this node is a thin gateway. Also returns the
+    /// Reads the whole state, on a replica if this node is a gateway. Also returns the
     /// position of that state.
     pub async fn query<Q: Query<Output: 'static> + 'static>(
         &self,
@@ -252,7 +252,7 @@ impl Group {
         self.queries.run(query, Wait::Limited).await
     }
 
-    /// Like [`Self::query`], within a namespace's share of a thin gateway's queries.
+    /// Like [`Self::query`], within a namespace's share of a gateway's queries.
     pub async fn query_for<Q: Query<Output: 'static> + 'static>(
         &self,
         namespace: &str,
@@ -276,7 +276,7 @@ impl Group {
         self.replica.header().fences.of(namespace)
     }
 
-    /// The approximate memory of the updates that this node retains for thin gateways.
+    /// The approximate memory of the updates that this node retains for gateways.
     pub fn gateway_update_bytes(&self) -> usize {
         self.replica.updates.bytes()
     }

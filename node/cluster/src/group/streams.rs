@@ -1,6 +1,6 @@
 //! Lets a stream sleep until an entry concerns it.
 //!
-//! On a thin gateway, one task queries the activity for all idle streams of the group.
+//! On a gateway, one task queries the activity for all idle streams of the group.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,11 +59,11 @@ impl Group {
         let (wake, woken) = oneshot::channel();
         // The state's lock keeps the next entry from passing unreported.
         let (id, needs_task) = self.with_state(|state| {
-            let is_thin = state.whole().is_none();
-            (is_thin || state.position() == cursor.after).then_some(())?;
+            let is_gateway = state.whole().is_none();
+            (is_gateway || state.position() == cursor.after).then_some(())?;
             let mut streams = self.replica.idle_streams.lock();
             let id = streams.add(stream, cursor, wake)?;
-            let needs_task = is_thin && !std::mem::replace(&mut streams.is_polled, true);
+            let needs_task = is_gateway && !std::mem::replace(&mut streams.is_polled, true);
             Some((id, needs_task))
         })?;
         if needs_task {
@@ -73,7 +73,7 @@ impl Group {
         Some(IdleStream { replica, id, woken })
     }
 
-    /// Reports the activity to a thin gateway's idle streams, for as long as there are any.
+    /// Reports the activity to a gateway's idle streams, for as long as there are any.
     async fn poll_activity(self: Arc<Self>) {
         let mut applied = self.applied();
         loop {

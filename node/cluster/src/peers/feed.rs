@@ -1,4 +1,4 @@
-//! Streams one group's updates from a replica to a thin gateway.
+//! Streams one group's updates from a replica to a gateway.
 //!
 //! An entry that concerns the gateway is sent at once. All other entries are covered by marks, so
 //! they cost the gateway and this feed at most ten messages a second.
@@ -37,7 +37,7 @@ const HASTENED_FOR: Duration = Duration::from_millis(250);
 
 type Requests = BoxStream<'static, Result<FollowEffectsRequest, Status>>;
 
-/// The stream of one group to one thin gateway.
+/// The stream of one group to one gateway.
 struct Feed {
     gateway: NodeId,
     group: Arc<Group>,

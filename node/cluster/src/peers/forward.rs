@@ -97,7 +97,6 @@ impl Forwarder {
             sid: sid.reveal(),
             kind: kind.into(),
             body,
-            accepts_ticket: true,
             ticket: 0,
             stamp,
         };
@@ -243,7 +242,6 @@ pub(crate) async fn serve(
     held: &HeldResponses,
     request: ForwardRequest,
 ) -> Result<ForwardResponse, Status> {
-    let accepts_ticket = request.accepts_ticket;
     let kind = request.kind();
     let sid = Sid::parse(&request.sid);
     let sid = sid.ok_or_else(|| Status::invalid_argument("invalid session id"))?;
@@ -256,7 +254,7 @@ pub(crate) async fn serve(
         ForwardKind::Unspecified => return Err(Status::invalid_argument("missing request kind")),
     };
     Ok(match engine.answer_forwarded(&sid, request).await {
-        Ok(payload) if accepts_ticket && payload.len() > limits::BURST_BYTES => ForwardResponse {
+        Ok(payload) if payload.len() > limits::BURST_BYTES => ForwardResponse {
             held_bytes: payload.len() as u64,
             ticket: held.hold(sid, payload),
             ..response(Ok(Bytes::new()))

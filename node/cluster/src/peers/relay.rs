@@ -144,8 +144,8 @@ impl Relay {
             }
             return;
         }
-        // A thin gateway has no routing table, so the replica that it follows does the routing.
-        let mut to_gateways = self.consensus.is_thin(group.id);
+        // A gateway has no routing table, so the replica that it follows does the routing.
+        let mut to_gateways = self.consensus.is_gateway();
         for node in self.consensus.replicas_to_read(group.id) {
             let emit = Emit {
                 to_gateways: std::mem::take(&mut to_gateways),

@@ -97,7 +97,7 @@ pub(crate) struct Submission {
     /// Held until the operation is applied. `None` for small operations whose number is bounded by
     /// the number of sockets.
     pub(super) memory: Option<Reservation>,
-    /// What the operation adds to a thin gateway's sessions. It is held for the same time.
+    /// What the operation adds to a gateway's sessions. It is held for the same time.
     pub(super) growth: Option<Reservation>,
 }
 

@@ -1,6 +1,6 @@
-//! Keeps a thin gateway's copies of its sessions within the pool `connections`.
+//! Keeps a gateway's copies of its sessions within the pool `connections`.
 //!
-//! The state's limit does not protect a thin gateway, because the members can have more memory.
+//! The state's limit does not protect a gateway, because the members can have more memory.
 //! Each namespace's copies therefore count in the pool. Only the growth of large sessions is
 //! limited, so that new clients can still connect and join a few rooms.
 
@@ -96,7 +96,6 @@ pub(super) fn may_grow(kind: &Kind) -> bool {
 fn growth<'a>(state: &'a LocalState, kind: &'a Kind) -> Option<(&'a str, usize, usize)> {
     let bytes_of = |rooms: &[String]| rooms.iter().map(|room| copied_room_bytes(room)).sum();
     match kind {
-        _ if state.whole().is_some() => None,
         Kind::Connect(connect) => Some((&connect.namespace, 0, bytes_of(&connect.rooms))),
         // Only a member knows the size of the session.
         Kind::Resume(resume) => {

@@ -8,7 +8,7 @@
 //!
 //! - **A read costs what it returns.** The sizes in the state cut the page before anything is read.
 //!   The events are copied out of their entries, and only the copies travel between nodes.
-//! - **Both nodes reserve the page** in the pool `reads`, for its namespace and node. A thin
+//! - **Both nodes reserve the page** in the pool `reads`, for its namespace and node. A
 //!   gateway does not know the sizes, so it reserves an estimate. If the page is larger, the member
 //!   returns only its size, and the gateway asks again.
 //! - **Replays and streams wait for the pool.** A history request fails as `overloaded` after 2
@@ -60,7 +60,7 @@ const DISK_READ_MAX: Duration = Duration::from_secs(5);
 const LIMITED_READ_MAX: Duration = Duration::from_secs(10);
 /// The events that are read at once if their sizes are unknown.
 const UNSIZED_EVENTS: usize = 8;
-/// What a thin gateway reserves per event until a member has reported a larger page.
+/// What a gateway reserves per event until a member has reported a larger page.
 const GUESSED_EVENT_BYTES: usize = 8 * 1024;
 /// The memory of a read without its events: its tasks and the buffers of its call.
 const READ_OVERHEAD_BYTES: usize = 16 * 1024;
@@ -95,7 +95,7 @@ struct Read {
 }
 
 impl Read {
-    /// Cuts the read to one page, and returns its size. A thin gateway does not know the sizes.
+    /// Cuts the read to one page, and returns its size. A gateway does not know the sizes.
     fn cut(&mut self, replica: &Replica) -> Option<usize> {
         replica.with_state(|state| Some(self.cut_to_page(state.whole()?)))
     }
@@ -194,9 +194,9 @@ impl History {
     }
 
     async fn read_merged(self: Arc<Self>, mut read: Read) -> PageResult {
-        // A view of the state can be slightly ahead of the Raft log's applied index. A thin
+        // A view of the state can be slightly ahead of the Raft log's applied index. A
         // gateway has its positions from a replica that can already read them.
-        if !self.consensus.is_thin(self.group) && !self.reaches(read.last_index()).await {
+        if !self.consensus.is_gateway() && !self.reaches(read.last_index()).await {
             return Err(ReadFailure::Unavailable);
         }
         if is_planted("replay-reads-whole-batches") {

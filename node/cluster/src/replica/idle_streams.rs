@@ -2,7 +2,7 @@
 //!
 //! An idle stream sleeps until one of its topics is active. Meanwhile, one cursor advances for all
 //! of them, so that a stream neither reads nor misses the items of other rooms. Apply reports the
-//! activity of each entry. A thin gateway lacks most entries, and queries the activity instead.
+//! activity of each entry. A gateway lacks most entries, and queries the activity instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,13 +1,13 @@
 //! Applies committed entries to one group's state, and passes their effects to the fan-out.
 //!
-//! Readers clone a view under a short lock, so building a snapshot never blocks apply. A thin
+//! Readers clone a view under a short lock, so building a snapshot never blocks apply. A
 //! gateway receives the effects from another replica, and passes them on in the same way.
 //!
-//! - `whole`: access to the whole state, which a thin gateway cannot obtain.
+//! - `whole`: access to the whole state, which a gateway cannot obtain.
 //! - `header`: the settings, features and fences, for reads that do not wait for apply.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
-//! - `copy_memory`: bounds the sessions that a thin gateway holds.
+//! - `copy_memory`: bounds the sessions that a gateway holds.
 //! - `idle_streams`: wakes the streams that an entry concerns.
 //! - `losses`: reports the events that no member has any more.
 //! - `migration`: how far the state has come from a level that is only replayed.
@@ -39,18 +39,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::{RwLock, RwLockReadGuard};
+use roomcast_platform::edge;
 use roomcast_platform::memory::{Memory, Reservation};
 use roomcast_platform::opaque::Opaque;
-use roomcast_platform::{edge, probe};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
-use roomcast_raft::{
-    Committed, EffectsApplied, Following, FrozenState, RestoreError, StateMachine,
-};
+use roomcast_raft::{Committed, EffectsApplied, FrozenState, RestoreError, StateMachine};
 use roomcast_state::thin::{LocalState, Page};
 use roomcast_state::{AppliedEntry, Effect, GroupState, RecentRequests, StateBytes, WindowCuts};
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
-use roomcast_types::limits;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
 use tonic::Status;
@@ -70,8 +67,8 @@ const EXIT_CANNOT_APPLY: i32 = 70;
 /// After this much work, apply lets the other tasks of its thread run.
 const YIELD_AFTER: Duration = Duration::from_millis(2);
 
-/// The contract of [`StateMachine::following`].
-const ONLY_EFFECTS: &str = "consensus passes only effects to a thin state";
+/// The contract of [`StateMachine::apply_effects`].
+const ONLY_EFFECTS: &str = "consensus passes only effects to a gateway";
 
 /// The simulation checks the state's invariants once in so many entries. A check visits the whole
 /// state, and a broken index stays broken until the next check.
@@ -90,37 +87,15 @@ pub(crate) enum Applied {
     },
     /// A snapshot replaced the state. This node did not see the entries that it skipped.
     Restored,
-    /// On a thin gateway: no other entry up to this index concerns it.
+    /// On a gateway: no other entry up to this index concerns it.
     Through(u64),
-    /// On a thin gateway: the earlier ack requests for the sockets that the next entry attaches.
+    /// On a gateway: the earlier ack requests for the sockets that the next entry attaches.
     Requests(RecentRequests),
-}
-
-/// How a node holds a group's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Holding {
-    /// The whole state, and the recent updates for gateways.
-    Member,
-    /// The whole state, for an application that reads it synchronously.
-    FullGateway,
-    /// Only this gateway's part, as soon as the feature level allows it.
-    ThinGateway(NodeId),
-}
-
-impl Holding {
-    pub(crate) fn of(config: &roomcast_raft::Config, may_be_thin: bool) -> Self {
-        match (config.is_gateway, may_be_thin) {
-            (false, _) => Self::Member,
-            (true, false) => Self::FullGateway,
-            (true, true) => Self::ThinGateway(config.node_id),
-        }
-    }
 }
 
 /// The state machine of one group on this node.
 pub struct Replica {
     pub(crate) group: GroupId,
-    holding: Holding,
     /// Every socket can reach the replica, so its large types are opaque to the compiler.
     state: Opaque<RwLock<LocalState>>,
     /// Lock it after the state, never before.
@@ -142,7 +117,7 @@ pub struct Replica {
     bytes_applied: AtomicU64,
     /// The memory of the state. Other groups read it without waiting for apply.
     state_bytes: parking_lot::Mutex<StateBytes>,
-    /// Set on a gateway that may become thin.
+    /// Set on a gateway.
     copies: Opaque<Option<CopyMemory>>,
     /// Locked while one of the node's groups holds both its old state and its new one.
     restore_turn: Arc<Mutex<()>>,
@@ -175,7 +150,6 @@ impl Replica {
     pub(crate) fn new(group: GroupId, effects: mpsc::Sender<Applied>) -> Self {
         Self {
             group,
-            holding: Holding::Member,
             state: Opaque::new(RwLock::default()),
             header: Opaque::new(RwLock::new(HeaderCopy::of(&LocalState::default()))),
             updates: Opaque::new(Updates::default()),
@@ -203,21 +177,17 @@ impl Replica {
         }
     }
 
-    fn is_always_whole(&self) -> bool {
-        !matches!(self.holding, Holding::ThinGateway(_))
+    fn is_on_gateway(&self) -> bool {
+        self.copies.is_some()
     }
 
-    /// Sets how the state is held. The default is that of a member.
-    pub(crate) fn holding(self, holding: Holding, memory: &Memory) -> Self {
-        let may_be_thin = matches!(holding, Holding::ThinGateway(_));
-        Self {
-            holding,
-            copies: Opaque::new(may_be_thin.then(|| CopyMemory::new(&memory.connections))),
-            ..self
-        }
+    /// Makes this a gateway's replica, which holds only the gateway's own sessions.
+    pub(crate) fn on_gateway(self, memory: &Memory) -> Self {
+        let copies = Opaque::new(Some(CopyMemory::new(&memory.connections)));
+        Self { copies, ..self }
     }
 
-    /// Reserves the memory that an operation adds to a thin gateway's sessions.
+    /// Reserves the memory that an operation adds to a gateway's sessions.
     pub(crate) fn reserve_growth(&self, kind: &Kind) -> Result<Option<Reservation>, NoMemory> {
         match &*self.copies {
             Some(copies) if copy_memory::may_grow(kind) => copies.reserve(&self.state.read(), kind),
@@ -225,7 +195,7 @@ impl Replica {
         }
     }
 
-    /// Whether a thin gateway lacks the memory for a socket whose session has grown.
+    /// Whether a gateway lacks the memory for a socket whose session has grown.
     pub(crate) fn has_outgrown_memory(&self, socket: &SocketId) -> bool {
         Option::as_ref(&self.copies).is_some_and(CopyMemory::is_overfull)
             && copy_memory::is_large(&self.state.read(), socket)
@@ -295,7 +265,7 @@ impl Replica {
         self.bytes_applied.load(Ordering::Relaxed)
     }
 
-    /// The memory that the whole state counts for; 0 on a thin gateway.
+    /// The memory that the whole state counts for; 0 on a gateway.
     pub(crate) fn state_bytes(&self) -> StateBytes {
         *self.state_bytes.lock()
     }
@@ -334,7 +304,7 @@ impl Replica {
         }
     }
 
-    /// An immutable view of the whole state, or `None` on a thin gateway. It is cheap to take and
+    /// An immutable view of the whole state, or `None` on a gateway. It is cheap to take and
     /// to hold.
     pub fn whole_view(&self) -> Option<GroupState> {
         self.state.read().whole().cloned()
@@ -402,9 +372,7 @@ impl Replica {
                 }
                 self.changes
                     .applied(state.current_settings(), &committed.command);
-                if self.holding == Holding::Member {
-                    self.updates.applied(state, &entry);
-                }
+                self.updates.applied(state, &entry);
                 self.idle_streams.lock().applied(state, &entry);
                 if entry.changes_header {
                     self.copy_header(&local);
@@ -419,24 +387,6 @@ impl Replica {
                 edge::exit(EXIT_CANNOT_APPLY);
             }
         }
-    }
-
-    /// Keeps only this gateway's part of a whole state. Its sockets do not notice.
-    async fn become_thin(&self) -> Result<(), RestoreError> {
-        let (Holding::ThinGateway(node), Some(view)) = (self.holding, self.whole_view()) else {
-            return Ok(());
-        };
-        let part = edge::spawn_blocking(move || LocalState::thin_part(&view, node)).await;
-        let part = part.map_err(|error| RestoreError(error.to_string()))?;
-        probe!("gateway became thin with sessions", part.held_count() > 0);
-        *self.state.write() = part;
-        *self.state_bytes.lock() = StateBytes::default();
-        self.idle_streams.lock().wake_all();
-        tracing::info!(
-            group = self.group,
-            "this gateway now holds only its own sessions"
-        );
-        Ok(())
     }
 }
 
@@ -483,11 +433,6 @@ impl StateMachine for Replica {
         self.backfilled.load(Ordering::Acquire) != self.backfill_requests()
     }
 
-    async fn restore(&self, snapshot: Bytes) -> Result<(), RestoreError> {
-        self.restore_from(Box::pin(async move { Ok(snapshot) }))
-            .await
-    }
-
     async fn restore_from(
         &self,
         load: BoxFuture<'static, Result<Bytes, RestoreError>>,
@@ -528,29 +473,15 @@ impl StateMachine for Replica {
         self.epoch()
     }
 
-    fn following(&self) -> Following {
-        let state = self.state.read();
-        match self.holding {
-            _ if state.whole().is_none() => Following::Effects,
-            Holding::ThinGateway(_) => Following::Either,
-            _ => Following::Entries,
-        }
-    }
-
     async fn apply_effects(&self, encoded: Bytes) -> Result<EffectsApplied, RestoreError> {
-        if self.is_always_whole() {
-            return Err(RestoreError(
-                "this node needs entries, not effects".to_owned(),
-            ));
+        if !self.is_on_gateway() {
+            return Err(RestoreError("a member applies no effects".to_owned()));
         }
         self.make_room(encoded.len()).await;
         let invalid = |error| RestoreError(format!("a page of effects is invalid: {error}"));
         let page = Page::decode(&encoded).map_err(invalid)?;
         drop(encoded);
         let (through, is_start) = (page.mark.through, page.is_start());
-        if !is_start {
-            self.become_thin().await?;
-        }
         let (origins, at) = (page.origins().map(<[_]>::to_vec), Instant::now());
         let (entries, before, index) = {
             let mut state = self.state.write();
@@ -604,13 +535,6 @@ impl StateMachine for Replica {
         }
         Ok(EffectsApplied { through, is_start })
     }
-
-    fn for_gateway(&self, gateway: NodeId, command: &Bytes) -> Option<Bytes> {
-        let bytes_min = limits::OMITTED_BYTES_MIN;
-        let may_be_less = command.len() >= bytes_min;
-        // Use a view, because holding the lock would block apply.
-        may_be_less.then(|| self.whole_view()?.for_gateway(gateway, command, bytes_min))?
-    }
 }
 
 struct Frozen(GroupState);
@@ -639,10 +563,11 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+    use crate::testing::loaded;
 
     #[tokio::test]
     async fn apply_waits_for_the_fan_out_after_a_few_large_entries() {
-        let (effects, mut applied) = mpsc::channel(limits::EFFECTS_MAX);
+        let (effects, mut applied) = mpsc::channel(roomcast_types::limits::EFFECTS_MAX);
         let replica = Replica::new(0, effects).queuing(3000);
         replica.listen();
         for _ in 0..2 {
@@ -687,12 +612,12 @@ mod tests {
         let other_group = turn.lock().await;
         let unloaded = replica.restore_from(Box::pin(async { panic!("loaded too early") }));
         assert!(futures_util::FutureExt::now_or_never(unloaded).is_none());
-        let mut restore = replica.restore(snapshot.clone());
+        let mut restore = replica.restore_from(loaded(snapshot.clone()));
         let early = tokio::time::timeout(Duration::from_secs(60), &mut restore).await;
         assert!(early.is_err());
         drop(other_group);
         restore.await.unwrap();
-        replica.restore(snapshot).await.unwrap();
+        replica.restore_from(loaded(snapshot)).await.unwrap();
         assert_eq!(replica.restores(), 2);
     }
 }

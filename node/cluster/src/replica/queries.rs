@@ -201,7 +201,7 @@ impl Queries {
         Arc::clone(&self.scans).acquire_owned().await.ok()
     }
 
-    /// Responds to a thin gateway's query.
+    /// Responds to a gateway's query.
     pub(crate) async fn respond(self: Arc<Self>, request: QueryRequest) -> Result<Bytes, Status> {
         // A backup's state would block the pool for its whole transfer.
         if queries::is_slow(&request.query) {

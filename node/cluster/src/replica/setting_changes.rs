@@ -70,7 +70,7 @@ impl Changes {
         self.count.send_modify(|count| *count += 1);
     }
 
-    /// Called on a thin gateway, with the settings and the origins that its replica knows.
+    /// Called on a gateway, with the settings and the origins that its replica knows.
     pub(crate) fn given(&self, settings: &Settings, origins: &[SettingOrigin]) {
         let change = |origin: &SettingOrigin| {
             let setting = SETTINGS.iter().find(|it| it.flag == origin.flag)?;
@@ -89,7 +89,7 @@ impl Changes {
         }
     }
 
-    /// Returns the last change of each setting, for a thin gateway.
+    /// Returns the last change of each setting, for a gateway.
     pub(crate) fn origins(&self) -> Vec<SettingOrigin> {
         let origin = |(flag, change): (&&str, &SettingChange)| SettingOrigin {
             flag: (*flag).to_owned(),

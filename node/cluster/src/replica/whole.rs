@@ -1,4 +1,4 @@
-//! Access to a group's whole state, which a thin gateway cannot obtain.
+//! Access to a group's whole state, which a gateway cannot obtain.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -9,17 +9,16 @@ use roomcast_state::thin::SettingOrigin;
 
 use super::Replica;
 
-/// A replica that always has the whole state: that of a member or of a full gateway.
+/// A member's replica, which has the whole state.
 ///
 /// Code that runs on every kind of node reads the `LocalState` instead, or runs a query.
 #[derive(Debug, Clone)]
 pub struct WholeReplica(Arc<Replica>);
 
 impl Replica {
-    /// Returns `None` on a gateway that is thin or may become thin.
+    /// Returns `None` on a gateway.
     pub fn whole(self: &Arc<Self>) -> Option<WholeReplica> {
-        self.is_always_whole()
-            .then(|| WholeReplica(Arc::clone(self)))
+        (!self.is_on_gateway()).then(|| WholeReplica(Arc::clone(self)))
     }
 }
 
@@ -27,9 +26,7 @@ impl WholeReplica {
     /// Reads the state while blocking apply.
     pub fn read<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
         let state = self.state.read();
-        at(state
-            .whole()
-            .expect("this replica rejects the pages that make a state thin"))
+        at(state.whole().expect("a member rejects pages of effects"))
     }
 
     /// Returns an immutable view of the state. It is cheap to take and to hold.
@@ -64,18 +61,16 @@ mod tests {
     use roomcast_state::thin::Page;
 
     use super::*;
-    use crate::replica::Holding;
 
     #[tokio::test]
-    async fn a_replica_either_grants_the_whole_state_or_can_become_thin() {
-        for (holding, is_whole) in [
-            (Holding::Member, true),
-            (Holding::FullGateway, true),
-            (Holding::ThinGateway(9), false),
-        ] {
+    async fn a_replica_either_grants_the_whole_state_or_applies_effects() {
+        for is_whole in [true, false] {
             let (effects, _applied) = tokio::sync::mpsc::channel(1);
             let memory = roomcast_platform::memory::Memory::unlimited();
-            let replica = Arc::new(Replica::new(0, effects).holding(holding, &memory));
+            let replica = Arc::new(match is_whole {
+                true => Replica::new(0, effects),
+                false => Replica::new(0, effects).on_gateway(&memory),
+            });
             assert_eq!(replica.whole().is_some(), is_whole);
             let start = Page::encode_start(&GroupState::new(), Vec::new());
             assert_eq!(replica.apply_effects(start).await.is_err(), is_whole);

@@ -1,6 +1,6 @@
 //! Previews a change of retention, and reports and ends the grace periods of earlier changes.
 //!
-//! All of this needs the whole state, so a thin gateway must send such a request to a member.
+//! All of this needs the whole state, so a gateway must send such a request to a member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl GraceSummary {
     }
 }
 
-/// The periods that run now. A thin gateway knows none.
+/// The periods that run now. A gateway knows none.
 pub(crate) fn summary(local: &LocalGroups) -> GraceSummary {
     let views = local.groups.iter().filter_map(|it| it.replica.whole_view());
     GraceSummary::total(views.map(|view| GraceSummary::of(&view)))
@@ -157,7 +157,7 @@ fn check_current(local: &LocalGroups) -> Result<(), String> {
 
 fn view(group: &Group) -> Result<GroupState, String> {
     let view = group.replica.whole_view();
-    view.ok_or_else(|| "a thin gateway holds no events".to_owned())
+    view.ok_or_else(|| "a gateway holds no events".to_owned())
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub struct PinnedEvents {
     /// Indexed by group id.
     pub views: Vec<GroupState>,
     pinned: PinnedStates,
-    /// The memory of the states that a thin gateway has fetched.
+    /// The memory of the states that a gateway has fetched.
     memory: Option<Reservation>,
 }
 
@@ -89,7 +89,7 @@ pub(crate) async fn pin(
     Ok(held)
 }
 
-/// Reserves the memory for the states that a thin gateway must fetch. The state's limit does not
+/// Reserves the memory for the states that a gateway must fetch. The state's limit does not
 /// protect the gateway, because the members can have more memory.
 async fn reserve_states(local: &LocalGroups) -> Result<Option<Reservation>, String> {
     let mut state_bytes = 0;
@@ -114,7 +114,7 @@ async fn reserve_states(local: &LocalGroups) -> Result<Option<Reservation>, Stri
     Ok(Some(pool.charge("backup", needed as usize)))
 }
 
-/// Fetches a group's whole state for a thin gateway, which holds it only during the backup.
+/// Fetches a group's whole state for a gateway, which holds it only during the backup.
 async fn fetch_state(group: &Group) -> Result<GroupState, String> {
     let (_, state) = group.query(WholeState).await.map_err(|it| it.to_string())?;
     let decoded = edge::spawn_blocking(move || GroupState::decode(&state)).await;

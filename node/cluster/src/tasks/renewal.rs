@@ -143,7 +143,7 @@ async fn renew_at(
             group.lease.renewed(renewal, applied_here(&local, group));
         }
     }
-    for group in groups.iter().filter(|it| local.consensus.is_thin(it.id)) {
+    for group in groups.iter().filter(|_| local.consensus.is_gateway()) {
         // A mark follows shortly. Waiting for the next check would shorten the lease.
         let lease = renewed.iter().find(|lease| lease.group == group.id);
         let applied = lease.map_or(0, |lease| lease.applied);

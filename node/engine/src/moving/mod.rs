@@ -46,12 +46,8 @@ use super::wire::Deflate;
 /// the probe.
 #[async_trait]
 pub trait RemoteSession: Send {
-    /// Announces that the WebSocket will use compression. Returns false if the owner could not
-    /// serve that through a tunnel, in which case the handshake must not accept the extension.
-    fn use_compression(&mut self, deflate: Deflate) -> bool {
-        let _: Deflate = deflate;
-        false
-    }
+    /// Announces that the WebSocket will use compression, which the owner needs for a tunnel.
+    fn use_compression(&mut self, deflate: Deflate);
 
     /// Tells the owner that the client's probe was answered.
     ///

@@ -270,7 +270,7 @@ limits! {
         }
         THIN_GATEWAY_CONNECTIONS: str {
             name: "connections", metric: Overloads,
-            counts: "Client connections, sockets and sessions on a thin gateway",
+            counts: "Client connections, sockets and sessions on a gateway",
             capacity: MemoryParts(20), fairness: Fair,
             action: "The same. Above seven eighths, a session with more than about eight rooms \
                 gets `overloaded` for further ones. If the server overfills the pool with joins, \

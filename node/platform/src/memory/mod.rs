@@ -126,7 +126,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Divides `limit` bytes. A thin gateway gives the state's part to its connections.
+    /// Divides `limit` bytes. A gateway gives the state's part to its connections.
     #[must_use]
     pub fn new(limit: u64, holds_state: bool) -> Arc<Self> {
         Self::with_state_parts(limit, if holds_state { 12 } else { 0 })
@@ -223,7 +223,7 @@ impl Memory {
         part_of(self.limit()).min(limits::LOG_CACHE_BYTES_MAX)
     }
 
-    /// The bytes for the recent updates of thin gateways in all groups.
+    /// The bytes for the recent updates of gateways in all groups.
     #[must_use]
     pub fn gateway_update_bytes(&self) -> usize {
         part_of(self.limit())

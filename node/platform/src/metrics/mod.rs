@@ -398,19 +398,19 @@ metrics_table! {
     Counter snapshots_resumed() "roomcast_snapshots_resumed_total"
         "Snapshot transfers to another node that resumed after an interruption";
     Counter follow_sent_bytes(group) "roomcast_follow_sent_bytes_total"
-        "Bytes of entries and effects sent to gateways, by group";
+        "Bytes of effects sent to gateways, by group";
     Counter follow_changes() "roomcast_follow_changes_total"
         "Times this gateway switched to another replica of a group";
     Counter gateway_restarts() "roomcast_gateway_restarts_total"
-        "Times this thin gateway could not continue a group's effects, and closed its sockets";
+        "Times this gateway could not continue a group's effects, and closed its sockets";
     Counter gateway_queries(outcome) "roomcast_gateway_queries_total"
-        "Reads that this thin gateway sent to a member, by outcome: done, failed or overloaded";
+        "Reads that this gateway sent to a member, by outcome: done, failed or overloaded";
     Counter read_bytes(source) "roomcast_read_bytes_total"
         "Bytes read for replays, history and streams, by source: disk or peer";
     Gauge gateway_update_bytes(group) "roomcast_gateway_update_bytes"
-        "Bytes of recent effects that this member retains for thin gateways, by group";
+        "Bytes of recent effects that this member retains for gateways, by group";
     Gauge sessions_held(group) "roomcast_sessions_held"
-        "Sessions in this node's memory, by group; a thin gateway holds only its own";
+        "Sessions in this node's memory, by group; a gateway holds only its own";
     Counter transfer_sent_bytes(kind) "roomcast_transfer_sent_bytes_total"
         "Bytes sent in bulk transfers, by kind: snapshot, history, state (to gateways), backup";
     Counter detaches() "roomcast_detaches_total"
@@ -441,7 +441,7 @@ metrics_table! {
          group";
     Gauge events_hidden() "roomcast_events_hidden"
         "Events that a change of retention has hidden, and that can still be restored; 0 on a \
-         thin gateway";
+         gateway";
     Gauge grace_periods() "roomcast_grace_periods"
         "Running grace periods of retention changes, in the group that has the most";
     Gauge grace_remaining_seconds() "roomcast_grace_remaining_seconds"

@@ -30,8 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::api::{
-    Config, Following, GroupStatus, ProposeError, ReadError, SnapshotError, StartError,
-    StateMachine,
+    Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
 };
 use crate::catch_up;
 use crate::gateways::{Gateway, StatusReports};
@@ -66,7 +65,7 @@ pub struct Consensus {
 pub(super) enum Role {
     /// A voter or learner, which stores the logs.
     Member(Arc<MemberState>),
-    /// A gateway, which has only the states.
+    /// A gateway, which has only its own part of each state.
     Gateway(Arc<Gateway>),
 }
 
@@ -326,20 +325,11 @@ impl Consensus {
         }
     }
 
-    /// Reports that a task waits for a group's next entries. A thin gateway then learns of them
+    /// Reports that a task waits for a group's next entries. A gateway then learns of them
     /// promptly for a while, even if they do not concern it.
     pub fn hasten(&self, group: GroupId) {
         if let Role::Gateway(gateway) = &*self.role {
             gateway.group(group).hasten();
-        }
-    }
-
-    /// Whether this node is a gateway that holds only its own part of a group's state.
-    #[must_use]
-    pub fn is_thin(&self, group: GroupId) -> bool {
-        match &*self.role {
-            Role::Member(_) => false,
-            Role::Gateway(gateway) => gateway.group(group).following() == Following::Effects,
         }
     }
 

@@ -1,4 +1,4 @@
-//! A gateway's copy of one group.
+//! A gateway's view of one group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +11,11 @@ use roomcast_types::ids::{GroupId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tonic::Status;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::recent::Recent;
-use crate::api::{Committed, Following, GroupStatus, ReadError, StateMachine};
-use crate::convert::{check_counter, entry_from_wire};
+use crate::api::{GroupStatus, ReadError, StateMachine};
+use crate::convert::check_counter;
 use crate::peers::Peers;
-use crate::types::Content;
 
 /// The least time between two requests to report every entry. A replica does so for longer.
 const HASTEN_EVERY: Duration = Duration::from_millis(100);
@@ -50,11 +48,11 @@ pub(super) struct Source {
     found: BTreeMap<NodeId, String>,
 }
 
-/// The chunks of a snapshot or a page that have been received so far.
+/// The pieces of a page that have been received so far.
 #[derive(Debug, Default)]
-pub(super) struct SnapshotBuffer(Vec<u8>);
+pub(super) struct PageBuffer(Vec<u8>);
 
-impl SnapshotBuffer {
+impl PageBuffer {
     pub(super) fn is_begun(&self) -> bool {
         !self.0.is_empty()
     }
@@ -130,16 +128,12 @@ impl FollowedGroup {
         self.suspect_source.notify_one();
     }
 
-    pub(crate) fn following(&self) -> Following {
-        self.machine.following()
-    }
-
     /// The replica that the gateway follows, or has followed last.
     pub(crate) fn source_node(&self) -> Option<NodeId> {
         self.source.lock().node
     }
 
-    /// Makes a thin gateway's replica report every entry for a while, without the usual delay.
+    /// Makes the gateway's replica report every entry for a while, without the usual delay.
     pub(crate) fn hasten(&self) {
         let mut hastened_at = self.hastened_at.lock();
         if hastened_at.is_none_or(|at| at.elapsed() >= HASTEN_EVERY) {
@@ -150,17 +144,12 @@ impl FollowedGroup {
 
     /// Reads commands from memory, in the requested order. Returns all or none.
     pub(crate) fn read(&self, indexes: &[u64]) -> Result<Vec<(u64, Bytes)>, ReadError> {
-        let applied = self.status().applied;
-        // A thin gateway's queries name entries that no mark has covered yet.
-        if let Some(&index) = indexes.iter().find(|index| **index > applied)
-            && self.following() != Following::Effects
-        {
-            return Err(ReadError::NotACommand { index });
-        }
         let here = self.read_some(indexes);
         match here.len() == indexes.len() {
             true => Ok(here),
-            false => Err(ReadError::Hole { first: applied + 1 }),
+            false => Err(ReadError::Hole {
+                first: self.status().first,
+            }),
         }
     }
 
@@ -209,65 +198,10 @@ impl FollowedGroup {
         });
     }
 
-    /// Applies the next entries of the log.
-    pub(super) async fn apply(&self, next: pb::NextEntries) -> Result<(), Status> {
-        let pb::NextEntries { entries, partial } = next;
-        let mut applied = self.status().applied;
-        let mut commands = Vec::with_capacity(entries.len());
-        for entry in entries {
-            let entry = entry_from_wire(entry)?;
-            let index = entry.log_id.index;
-            if index != applied + 1 {
-                let what =
-                    format!("expected the entry after {applied}, but received entry {index}");
-                return Err(Status::data_loss(what));
-            }
-            applied = index;
-            if let Content::Command(command) = entry.content {
-                commands.push(Committed { index, command });
-            }
-        }
-        {
-            let mut recent = self.recent.lock();
-            let whole = commands.iter().filter(|c| !partial.contains(&c.index));
-            whole.for_each(|c| recent.keep(c.index, &c.command));
-        }
-        if !commands.is_empty() {
-            self.machine.apply(commands).await;
-        }
-        self.has_applied(applied);
-        Ok(())
-    }
-
-    /// Adds a snapshot chunk, and restores the state after the last one.
-    pub(super) async fn restore(
-        &self,
-        buffer: &mut SnapshotBuffer,
-        piece: pb::StatePiece,
-    ) -> Result<(), Status> {
-        check_counter(piece.index)?;
-        let SnapshotBuffer(bytes) = buffer;
-        bytes.extend_from_slice(&piece.data);
-        if (bytes.len() as u64) < piece.length {
-            return Ok(());
-        }
-        let state = std::mem::take(bytes);
-        if state.len() as u64 != piece.length || xxh3_64(&state) != piece.checksum {
-            return Err(Status::data_loss(
-                "the snapshot has a wrong length or checksum",
-            ));
-        }
-        let restored = self.machine.restore(state.into()).await;
-        restored.map_err(|error| Status::data_loss(error.to_string()))?;
-        self.recent.lock().clear();
-        self.has_applied(piece.index);
-        Ok(())
-    }
-
     /// Adds a part of a page of effects, and applies the page after its last part.
-    pub(super) async fn apply_effects(
+    pub(super) async fn apply(
         &self,
-        SnapshotBuffer(buffer): &mut SnapshotBuffer,
+        PageBuffer(buffer): &mut PageBuffer,
         piece: pb::Piece,
     ) -> Result<(), Status> {
         let mut page = piece.data;
@@ -284,134 +218,91 @@ impl FollowedGroup {
         if applied.is_start {
             self.recent.lock().clear();
         }
-        self.has_applied(applied.through);
-        Ok(())
-    }
-
-    fn has_applied(&self, index: u64) {
         self.status.send_modify(|status| {
-            (status.applied, status.first) = (index, index + 1);
+            (status.applied, status.first) = (applied.through, applied.through + 1);
         });
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+
     use super::*;
-    use crate::convert::entry_to_wire;
     use crate::tests::Memory;
-    use crate::types::{LogEntry, log_id};
+    use crate::tests::fuzz::{mutated, runtime};
+    use crate::tests::higher_layers::TestPage;
 
-    fn entries(indexes: std::ops::Range<u64>) -> pb::NextEntries {
-        let entry = |index| {
-            let content = match index % 3 {
-                0 => Content::Blank,
-                _ => Content::Command(Bytes::from(format!("c{index}"))),
-            };
-            entry_to_wire(&LogEntry {
-                log_id: log_id(1, index),
-                content,
-            })
+    fn page(after: u64, through: u64) -> Bytes {
+        let commands = BTreeMap::from([(through, b"command".to_vec())]);
+        let page = TestPage {
+            after,
+            through,
+            commands,
         };
-        pb::NextEntries {
-            entries: indexes.map(entry).collect(),
-            partial: vec![2],
-        }
+        page.encode_to_vec().into()
     }
 
-    #[tokio::test]
-    async fn entries_are_applied_without_a_gap_or_not_at_all() {
-        let machine = Arc::new(Memory::default());
-        let followed = FollowedGroup::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
-        followed.apply(entries(1..5)).await.unwrap();
-        assert_eq!((followed.status().applied, machine.count()), (4, 3));
-        assert!(followed.apply(entries(6..8)).await.is_err(), "5 is missing");
-        assert!(followed.apply(entries(4..8)).await.is_err(), "4 was there");
-        assert_eq!((followed.status().applied, machine.count()), (4, 3));
-        let read = followed.read(&[4, 1]).unwrap();
-        assert_eq!(read, [(4, "c4".into()), (1, "c1".into())]);
-        assert!(matches!(
-            followed.read(&[5]),
-            Err(ReadError::NotACommand { index: 5 })
-        ));
-        for hole in [&[1, 3], &[1, 2]] {
-            let read = followed.read(hole);
-            assert!(matches!(read, Err(ReadError::Hole { .. })), "{hole:?}");
-        }
+    fn piece(data: Bytes, more: bool) -> pb::Piece {
+        pb::Piece { data, more }
     }
 
-    #[tokio::test]
-    async fn a_snapshot_is_installed_only_when_it_is_complete() {
-        let machine = Arc::new(Memory::default());
-        let followed = FollowedGroup::new(0, Arc::<Memory>::clone(&machine), 1 << 20);
-        followed.apply(entries(1..5)).await.unwrap();
-        let state = machine.freeze().expect("a state").encode();
-        let piece = |data: &[u8]| pb::StatePiece {
-            index: 40,
-            length: state.len() as u64,
-            checksum: xxh3_64(&state),
-            data: Bytes::copy_from_slice(data),
-        };
-        let (head, tail) = state.split_at(7);
-        let mut buffer = SnapshotBuffer::default();
-        followed.restore(&mut buffer, piece(head)).await.unwrap();
-        assert_eq!(followed.status().applied, 4);
-        assert!(followed.restore(&mut buffer, piece(&state)).await.is_err());
-        followed.restore(&mut buffer, piece(head)).await.unwrap();
-        followed.restore(&mut buffer, piece(tail)).await.unwrap();
-        assert_eq!(
-            (followed.status().applied, *machine.restored.lock()),
-            (40, 1)
-        );
-        assert!(followed.read(&[4]).is_err(), "of another life");
-    }
-
-    fn empty_snapshot(index: u64) -> pb::StatePiece {
-        pb::StatePiece {
-            index,
-            checksum: xxh3_64(b""),
-            ..pb::StatePiece::default()
-        }
-    }
-
-    #[tokio::test]
-    async fn a_snapshot_with_an_impossible_index_is_rejected() {
+    fn followed() -> (FollowedGroup, PageBuffer) {
         let followed = FollowedGroup::new(0, Arc::new(Memory::default()), 1 << 20);
-        let (mut buffer, piece) = (SnapshotBuffer::default(), empty_snapshot(u64::MAX));
-        assert!(followed.restore(&mut buffer, piece).await.is_err());
+        (followed, PageBuffer::default())
+    }
+
+    #[tokio::test]
+    async fn a_page_is_applied_only_when_it_is_complete() {
+        let ((followed, mut buffer), mut tail) = (followed(), page(0, 40));
+        let head = piece(tail.split_to(4), true);
+        followed.apply(&mut buffer, head).await.unwrap();
+        assert_eq!((followed.status().applied, buffer.is_begun()), (0, true));
+        let tail = piece(tail, false);
+        followed.apply(&mut buffer, tail).await.unwrap();
+        assert_eq!((followed.status().applied, buffer.is_begun()), (40, false));
+    }
+
+    #[tokio::test]
+    async fn only_a_new_start_empties_the_cache() {
+        let (followed, mut buffer) = followed();
+        followed.remember(&[(4, "fetched".into())]);
+        for (after, is_cached) in [(4, true), (0, false)] {
+            let whole = piece(page(after, 9), false);
+            followed.apply(&mut buffer, whole).await.unwrap();
+            assert_eq!(followed.read(&[4]).is_ok(), is_cached);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_page_with_an_impossible_index_is_rejected() {
+        let ((followed, mut buffer), whole) = (followed(), piece(page(0, u64::MAX), false));
+        assert!(followed.apply(&mut buffer, whole).await.is_err());
     }
 
     #[test]
     fn fuzz_replication_to_a_gateway() {
-        use futures_util::FutureExt;
-        use pb::follow_response::Step;
-
-        use crate::tests::fuzz::{mutated, runtime};
+        use pb::follow_effects_response::Step;
 
         let runtime = runtime();
         roomcast_types::fuzz::run(300, |mutator| {
-            let followed = FollowedGroup::new(0, Arc::new(Memory::default()), 64);
-            let mut buffer = SnapshotBuffer::default();
-            let mut is_accepted = false;
+            let ((followed, mut buffer), mut is_accepted) = (followed(), false);
             for _ in 0..6 {
-                let next = followed.status().applied + 1;
+                let applied = followed.status().applied;
                 let step = match mutator.below(4) {
-                    0 => Step::State(empty_snapshot(next)),
-                    1 => Step::Standing(pb::Standing::default()),
-                    _ => Step::Entries(entries(next..next + 3)),
+                    0 => Step::Standing(pb::Standing::default()),
+                    _ => Step::Page(piece(page(applied, applied + 3), false)),
                 };
-                let valid = pb::FollowResponse { step: Some(step) };
-                let handled = match mutated(&valid, mutator).step {
-                    Some(Step::State(piece)) => followed.restore(&mut buffer, piece).boxed(),
-                    Some(Step::Entries(next)) => followed.apply(next).boxed(),
-                    Some(Step::Standing(standing)) => {
-                        followed.set_status(standing);
-                        continue;
+                let valid = pb::FollowEffectsResponse { step: Some(step) };
+                match mutated(&valid, mutator).step {
+                    Some(Step::Page(piece)) => {
+                        is_accepted |= runtime.block_on(followed.apply(&mut buffer, piece)).is_ok();
                     }
-                    None => continue,
-                };
-                is_accepted |= runtime.block_on(handled).is_ok();
-                drop(followed.read(&[next, mutator.number(next)]));
+                    Some(Step::Standing(standing)) => followed.set_status(standing),
+                    None => {}
+                }
+                drop(followed.read(&[applied, mutator.number(applied)]));
             }
             is_accepted
         });

@@ -18,8 +18,8 @@ use super::replaced;
 use crate::api::{Config, StartError, StateMachine};
 use crate::identify::survey::identify_one;
 use crate::peers::{
-    AppendStream, Class, CopyStream, FollowStream, Outside, PeerAddress, PeerHandler, PeerPort,
-    Peers, PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
+    AppendStream, Class, CopyStream, Outside, PeerAddress, PeerHandler, PeerPort, Peers,
+    PortHandle, Prober, QUERY_TIMEOUT, RaftHandler, SnapshotStream,
 };
 use crate::progress::{self, ROUND};
 use crate::rules::bootstrap::canonical;
@@ -269,14 +269,6 @@ impl RaftHandler for GatewayHandler {
         &self,
         _request: pb::CopySnapshotRequest,
     ) -> Result<CopyStream, Status> {
-        Err(no_log())
-    }
-
-    async fn on_follow(
-        &self,
-        _from: NodeId,
-        _request: pb::FollowRequest,
-    ) -> Result<FollowStream, Status> {
         Err(no_log())
     }
 }

@@ -10,28 +10,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use roomcast_proto::peer::follow_effects_response::Step;
 use roomcast_types::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Status};
 
-use super::followed::{FollowedGroup, SnapshotBuffer};
+use super::followed::{FollowedGroup, PageBuffer};
 use super::reports::REPORT_EVERY;
 use super::sources::Sources;
-use super::subscription::{Received, Subscription};
-use crate::api::Following;
+use super::subscription::Subscription;
 use crate::peers::{Peers, QUERY_TIMEOUT};
 
 /// A replica that is silent for this long is considered down.
 const SILENT_MAX: Duration = Duration::from_millis(2500);
-/// The timeout for a snapshot chunk, which shares the replica's rate limit for bulk data.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for the next piece of a large page. Another replica would send that page again.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a replica is followed before the gateway leaves it for being stale or the leader.
 const PATIENCE: Duration = Duration::from_millis(1500);
 /// After a stream has lasted this long, replicas that failed earlier may be tried again.
 const RESET_AFTER: Duration = Duration::from_secs(30);
 /// The pause after all replicas have failed.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A gateway that has heard from no replica for this long requests a new snapshot. An operator may
+/// A gateway that has heard from no replica for this long starts again. An operator may
 /// have restored the cluster's disks, so the same indexes may now hold other entries. The gateway's
 /// clients must then resume, even if a long lease has not expired yet.
 const FORGET_AFTER: Duration = Duration::from_secs(5);
@@ -93,8 +93,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
             Err(status) => {
                 tracing::debug!(group, node, %status, "switching to another replica");
                 roomcast_platform::metrics::follow_changes().increment(1);
-                let is_thin = pull.followed.following() == Following::Effects;
-                if is_thin && status.code() == Code::DataLoss && pull.gap == Gap::None {
+                if status.code() == Code::DataLoss && pull.gap == Gap::None {
                     pull.gap = Gap::Reported;
                     sources.reset();
                 }
@@ -126,14 +125,14 @@ enum Departure {
     FromStale,
 }
 
-/// Whether replicas lack a thin gateway's next effects.
+/// Whether replicas lack a gateway's next effects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Gap {
     None,
     /// One replica lacks them, and the others are being tried.
     Reported,
     /// The gateway must start again: no replica has supplied them, or its state may belong to a log
-    /// that was rolled back. This also applies to a full gateway.
+    /// that was rolled back.
     Confirmed,
 }
 
@@ -148,10 +147,10 @@ impl Pull {
         let mut stream = self.begin(node, has_fallback).await?;
         let (began, followed) = (Instant::now(), Arc::clone(&self.followed));
         followed.set_source(node);
-        let mut buffer = SnapshotBuffer::default();
+        let mut buffer = PageBuffer::default();
         loop {
             let silent_max = match buffer.is_begun() {
-                true => CHUNK_TIMEOUT,
+                true => PIECE_TIMEOUT,
                 false => SILENT_MAX,
             };
             let deadline = self.heard.max(began) + silent_max;
@@ -173,28 +172,22 @@ impl Pull {
             };
             let mut has_better = false;
             match received {
-                Received::Standing(standing) => {
+                Step::Standing(standing) => {
                     self.check_epoch(standing.epoch)?;
                     for (member, address) in &standing.members {
                         self.peers.learn(*member, address);
                     }
                     let leads = standing.leader == node;
                     followed.set_status(standing);
-                    let may_be_thin = followed.following() == Following::Either
-                        && matches!(stream, Subscription::Entries(_))
-                        && !buffer.is_begun();
                     let may_retry = self.was_sent_back && began.elapsed() > RESET_AFTER;
-                    has_better =
-                        may_be_thin || leads && (may_retry || self.has_better(node, sources));
+                    has_better = leads && (may_retry || self.has_better(node, sources));
                 }
-                Received::State(piece) => {
-                    followed.restore(&mut buffer, piece).await?;
-                    self.close_gap(&buffer);
-                }
-                Received::Entries(next) => followed.apply(next).await?,
-                Received::Effects(piece) => {
-                    followed.apply_effects(&mut buffer, piece).await?;
-                    self.close_gap(&buffer);
+                Step::Page(piece) => {
+                    followed.apply(&mut buffer, piece).await?;
+                    // The stream may break before the last piece of a start.
+                    if !buffer.is_begun() {
+                        self.gap = Gap::None;
+                    }
                 }
             }
             if has_better && began.elapsed() > PATIENCE {
@@ -204,29 +197,16 @@ impl Pull {
         }
     }
 
-    /// Requests effects if the gateway can use them and the replica serves them, otherwise entries.
+    /// Requests the effects after the last applied entry, or a new start.
     async fn begin(&mut self, node: NodeId, has_fallback: bool) -> Result<Subscription, Status> {
-        let (following, of) = (self.followed.following(), (node, self.followed.id));
         if self.heard.elapsed() > FORGET_AFTER {
             self.gap = Gap::Confirmed;
         }
-        let mut applied = match self.gap == Gap::Confirmed {
+        let applied = match self.gap == Gap::Confirmed {
             true => 0,
             false => self.followed.status().applied,
         };
-        if following != Following::Entries {
-            match Subscription::effects(&self.peers, of, applied, has_fallback).await {
-                Err(status) => match (status.code(), following) {
-                    (Code::DataLoss, Following::Either) => {}
-                    (Code::Unimplemented | Code::FailedPrecondition, Following::Either) => {}
-                    // The cluster was rolled back to an earlier feature level.
-                    (Code::Unimplemented | Code::FailedPrecondition, _) => applied = 0,
-                    _ => return Err(status),
-                },
-                opened => return opened,
-            }
-        }
-        Subscription::entries(&self.peers, of, applied, has_fallback).await
+        Subscription::open(&self.peers, (node, self.followed.id), applied, has_fallback).await
     }
 
     /// Starts again if the epoch has changed, because the applied entries may have been discarded.
@@ -240,13 +220,6 @@ impl Pull {
         }
         self.gap = Gap::Confirmed;
         Err(Status::aborted("the Raft log has a new epoch"))
-    }
-
-    /// Ends a gap after the last piece of a snapshot or page. The stream may break before that.
-    fn close_gap(&mut self, buffer: &SnapshotBuffer) {
-        if !buffer.is_begun() {
-            self.gap = Gap::None;
-        }
     }
 
     /// Whether a replica other than the leader responds and has not failed recently.
@@ -330,7 +303,7 @@ mod tests {
             followed.source_node() == Some(healthy)
         })
         .await;
-        let is_served = Subscription::entries(&peers, (slow, 0), 1, false)
+        let is_served = Subscription::open(&peers, (slow, 0), 1, false)
             .await
             .is_ok();
         assert!(is_served, "a gateway without a fallback is served");

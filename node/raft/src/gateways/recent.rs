@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// The memory of an entry in addition to its command.
 const ENTRY_BYTES: usize = 2 * size_of::<(u64, Bytes)>();
 
-/// The entries that were most recently applied or fetched. The first inserted is evicted first.
+/// The entries that were most recently fetched. The first inserted is evicted first.
 #[derive(Debug)]
 pub(super) struct Recent {
     entries: BTreeMap<u64, Bytes>,
@@ -51,7 +51,7 @@ impl Recent {
         self.bytes
     }
 
-    /// Empties the cache after a snapshot has replaced the state.
+    /// Empties the cache after the gateway has started again.
     pub(super) fn clear(&mut self) {
         *self = Self::new(self.bytes_max);
     }

@@ -1,4 +1,4 @@
-//! The status reports that a replica sends to a gateway, between the entries or the effects.
+//! The status reports that a replica sends to a gateway, between the pages of effects.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -15,9 +15,6 @@ pub(crate) type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Sta
 /// Progress reports for a snapshot transfer.
 pub(crate) type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 
-/// The replication stream that a gateway receives in place of a local log.
-pub(crate) type FollowStream = BoxStream<'static, Result<pb::FollowResponse, Status>>;
-
 /// The chunks of a snapshot for a damaged replica.
 pub(crate) type CopyStream = BoxStream<'static, Result<pb::CopySnapshotResponse, Status>>;
 
@@ -71,12 +68,6 @@ pub(crate) trait RaftHandler: Send + Sync + 'static {
         &self,
         request: pb::CopySnapshotRequest,
     ) -> Result<CopyStream, Status>;
-    /// Starts replicating a group to a gateway.
-    async fn on_follow(
-        &self,
-        from: NodeId,
-        request: pb::FollowRequest,
-    ) -> Result<FollowStream, Status>;
 }
 
 /// Responses to a stream of proposals, in request order.
@@ -91,7 +82,7 @@ pub type BackendsStream = BoxStream<'static, Result<pb::BackendsList, Status>>;
 /// The messages that a backend sends to another node.
 pub type BackendStream = BoxStream<'static, Result<pb::BackendResponse, Status>>;
 
-/// The status reports and pages for a thin gateway.
+/// The status reports and pages for a gateway.
 pub type EffectsStream = BoxStream<'static, Result<pb::FollowEffectsResponse, Status>>;
 
 /// The parts of a read's result.
@@ -161,14 +152,14 @@ pub trait PeerHandler: Send + Sync + 'static {
         backend_id: String,
         steps: BoxStream<'static, Result<pb::BackendRequest, Status>>,
     ) -> Result<BackendStream, Status>;
-    /// Streams a group's effects to a thin gateway. `rest` has the messages after the first.
+    /// Streams a group's effects to a gateway. `rest` has the messages after the first.
     async fn on_follow_effects(
         &self,
         from: NodeId,
         first: pb::FollowEffectsRequest,
         rest: BoxStream<'static, Result<pb::FollowEffectsRequest, Status>>,
     ) -> Result<EffectsStream, Status>;
-    /// Reads a group's state for a thin gateway.
+    /// Reads a group's state for a gateway.
     async fn on_query(&self, request: pb::QueryRequest) -> Result<PieceStream, Status>;
     /// Reads a page of events for another node. `rest` ends when that node has the page.
     async fn on_read_events(

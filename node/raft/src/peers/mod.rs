@@ -53,7 +53,7 @@ mod port;
 
 pub use contacts::root_cause;
 pub use contacts::{Outside, PeerContact, Waits};
-pub(crate) use handlers::{AppendStream, CopyStream, FollowStream, RaftHandler, SnapshotStream};
+pub(crate) use handlers::{AppendStream, CopyStream, RaftHandler, SnapshotStream};
 pub use handlers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
     UpgradeStream,

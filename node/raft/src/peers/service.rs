@@ -8,8 +8,8 @@ use roomcast_proto::peer::peer_server::Peer;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::{
-    AppendStream, BackendStream, BackendsStream, CopyStream, EffectsStream, FollowStream,
-    PieceStream, ProposeStream, SnapshotStream, UpgradeStream,
+    AppendStream, BackendStream, BackendsStream, CopyStream, EffectsStream, PieceStream,
+    ProposeStream, SnapshotStream, UpgradeStream,
 };
 use super::heartbeats;
 use super::port::PeerPort;
@@ -36,7 +36,6 @@ impl Peer for PeerPort {
     type HeartbeatsStream = BoxStream<'static, Result<pb::HeartbeatsResponse, Status>>;
     type SnapshotStream = SnapshotStream;
     type CopySnapshotStream = CopyStream;
-    type FollowStream = FollowStream;
     type FollowEffectsStream = EffectsStream;
     type ReadEventsStream = PieceStream;
     type QueryStream = PieceStream;
@@ -188,15 +187,6 @@ impl Peer for PeerPort {
         let from = self.peers.check(first.header.as_ref())?;
         let pieces = self.handler.on_read_events(from, first, rest.boxed());
         pieces.await.map(Response::new)
-    }
-
-    async fn follow(
-        &self,
-        request: Request<pb::FollowRequest>,
-    ) -> Result<Response<FollowStream>, Status> {
-        let request = request.into_inner();
-        let from = self.peers.check(request.header.as_ref())?;
-        self.raft.on_follow(from, request).await.map(Response::new)
     }
 
     async fn follow_effects(

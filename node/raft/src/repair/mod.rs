@@ -19,11 +19,10 @@
 //!
 //! - Replay, history, stream, backup, backfill: the entry counts as absent, and is read from
 //!   another member.
-//! - Replication, apply, a full gateway's feed: the reader waits 2 seconds for a *substitute*: a
-//!   member's copy, which stays in memory until the purge.
-//! - The same without a substitute: the follower gets a snapshot after the purge, and the gateway
-//!   changes its replica. If the entry is not applied yet, the process exits, and its next start
-//!   repairs the group.
+//! - Replication and apply: the reader waits 2 seconds for a *substitute*: a member's copy, which
+//!   stays in memory until the purge.
+//! - The same without a substitute: the follower gets a snapshot after the purge. If the entry is
+//!   not applied yet, the process exits, and its next start repairs the group.
 //! - Snapshot transfer: the sender verifies the file first, and writes a new one.
 
 mod running;

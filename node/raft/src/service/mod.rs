@@ -25,13 +25,12 @@ use crate::convert::{
     append_from_wire, entry_to_wire, outcome_to_wire, transfer_from_wire, vote_from_wire,
     vote_request_from_wire, vote_response_to_wire,
 };
-use crate::gateways::Feed;
 use crate::group::RaftGroup;
 use crate::local::LocalNode;
 use crate::network::acks::LastAck;
 use crate::network::heartbeat::{UNANSWERED_MAX, report_disk};
 use crate::network::promises;
-use crate::peers::{AppendStream, CopyStream, FollowStream, Peers, RaftHandler, SnapshotStream};
+use crate::peers::{AppendStream, CopyStream, Peers, RaftHandler, SnapshotStream};
 use crate::repair;
 use crate::safety::generation::Generations;
 use crate::settings::{ENTRY_BYTES_MAX, PAGE_BYTES};
@@ -324,16 +323,5 @@ impl RaftHandler for LocalNode {
         request: pb::CopySnapshotRequest,
     ) -> Result<CopyStream, Status> {
         repair::serve::snapshot(self, request).await
-    }
-
-    async fn on_follow(
-        &self,
-        from: NodeId,
-        request: pb::FollowRequest,
-    ) -> Result<FollowStream, Status> {
-        let group = self.group(request.group)?;
-        let (has, has_fallback) = (request.applied, request.has_fallback);
-        let feed = Feed::begin(group, &self.peers, from, has, has_fallback).await?;
-        Ok(feed.steps())
     }
 }

@@ -257,14 +257,17 @@ async fn send_other(
                 .await?;
         }
         2 => {
-            let request = pb::FollowRequest {
+            let request = pb::FollowEffectsRequest {
                 header,
                 group: 0,
                 applied: mutator.number(1),
-                has_fallback: false,
+                ..pb::FollowEffectsRequest::default()
             };
             let steps = async {
-                let steps = client.follow(request).await?.into_inner();
+                let steps = client
+                    .follow_effects(stream::iter([request]))
+                    .await?
+                    .into_inner();
                 Ok::<_, Status>(steps.take(2).count().await)
             };
             // The node may wait for entries that never come.

@@ -2,15 +2,12 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt;
 use parking_lot::Mutex;
-use roomcast_proto::peer::follow_response::Step;
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-use super::{Cluster, Echo, GROUPS, LIMIT, Memory, config, until};
-use crate::gateways::Feed;
+use super::{Cluster, GROUPS, HigherLayers, LIMIT, Memory, config, until};
 use crate::{Config, Consensus, Outside, ProposeError, ReadError, StateMachine, Timings};
 
 /// Starts a gateway, and returns it with its state of group 0.
@@ -38,7 +35,14 @@ async fn gateway_at(
     };
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let memory = roomcast_platform::memory::Memory::of_machine();
-    let started = Consensus::start(memory, config, outside, listener, &machine, Arc::new(Echo));
+    let started = Consensus::start(
+        memory,
+        config,
+        outside,
+        listener,
+        &machine,
+        Arc::new(HigherLayers::default()),
+    );
     let consensus = started.await.unwrap();
     let first = Arc::clone(&states.lock()[0]);
     (consensus, first)
@@ -50,7 +54,7 @@ async fn a_gateway_gets_every_command_in_order_when_any_replica_dies() {
     for number in 0..20 {
         cluster.propose(0, &format!("before {number}")).await;
     }
-    // Any replica that the gateway follows then has all commands, and sends them as one snapshot.
+    // Any replica that the gateway follows then has all commands, and sends them in one page.
     cluster.applied(0, 20).await;
     let (gateway, state) = gateway(&cluster).await;
     until("it has caught up", || state.count() == 20).await;
@@ -84,7 +88,7 @@ async fn a_gateway_gets_every_command_in_order_when_any_replica_dies() {
     let read = gateway.read(0, &[first]).await;
     assert!(
         matches!(read, Err(ReadError::Hole { .. })),
-        "it came with the state"
+        "a page fills no cache"
     );
     let read = gateway.read_anywhere(0, &[first]).await.unwrap();
     assert_eq!(read, [(first, "before 0".into())]);
@@ -94,53 +98,15 @@ async fn a_gateway_gets_every_command_in_order_when_any_replica_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_lags_behind_the_purged_log_gets_a_snapshot() {
+async fn a_replica_rejects_a_gateway_that_is_ahead_of_it() {
     let mut cluster = Cluster::running(1).await;
-    for number in 0..20 {
-        cluster.propose(0, &format!("command {number}")).await;
-    }
-    cluster.applied(0, 20).await;
+    cluster.propose(0, "command").await;
+    cluster.applied(0, 1).await;
     let consensus = &cluster.node(0).consensus;
-    let index = consensus.snapshot(0).await.unwrap();
-    consensus.purge(0, index).await.unwrap();
-    until("the log is purged", || consensus.status(0).first > index).await;
-    let member_state = consensus.member_state().unwrap();
-    let feed = Feed::begin(
-        member_state.group(0),
-        &member_state.local.peers,
-        900,
-        2,
-        false,
-    )
-    .await;
-    let mut steps = feed.unwrap().steps();
-    let mut next = async || steps.next().await.unwrap().unwrap().step.unwrap();
-    assert!(matches!(next().await, Step::Standing(_)), "first of all");
-    match next().await {
-        Step::State(piece) => assert_eq!(
-            (piece.index, piece.data.len() as u64),
-            (index, piece.length)
-        ),
-        other => panic!("{other:?}"),
-    }
-    cluster.propose(0, "the next one").await;
-    loop {
-        match next().await {
-            Step::Standing(_) => {}
-            Step::Entries(entries) => break assert_eq!(entries.entries.len(), 1),
-            other => panic!("{other:?}"),
-        }
-    }
-    let ahead = Feed::begin(
-        member_state.group(0),
-        &member_state.local.peers,
-        900,
-        index + 100,
-        false,
-    )
-    .await;
-    assert!(ahead.is_err(), "it has more than this node");
-    drop(steps);
+    let applied = consensus.status(0).applied;
+    assert!(consensus.status_reports(0, applied, false).await.is_ok());
+    let ahead = consensus.status_reports(0, applied + 100, false).await;
+    assert_eq!(ahead.unwrap_err().code(), tonic::Code::OutOfRange);
     cluster.kill_all().await;
 }
 
@@ -178,7 +144,7 @@ async fn a_gateway_finds_a_moved_node_while_it_catches_up() {
     let waits = outside.waits.clone();
     let started = gateway_at(seeds, cluster.timings, outside);
     let interrupt = async {
-        until("the gateway awaits the snapshot", || {
+        until("the gateway awaits its first page", || {
             let what = waits.what();
             what.contains("group 0 to catch up: entry 0 of") && !what.ends_with(" of 0")
         })

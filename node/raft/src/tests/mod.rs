@@ -5,9 +5,9 @@ mod bootstrap;
 mod cluster;
 mod contacts;
 pub(crate) mod disks;
-mod echo;
 pub(crate) mod fuzz;
 pub(crate) mod gateways;
+pub(crate) mod higher_layers;
 mod install;
 mod link;
 mod log;
@@ -30,14 +30,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use prost::Message as _;
 use roomcast_testkit::wait::until;
 use roomcast_types::ids::{GroupId, NodeId};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
-use self::echo::Echo;
+use self::higher_layers::{HigherLayers, Replicas, TestPage};
 use super::*;
 
 /// The timeout for every wait; far longer than any of them takes.
@@ -51,7 +53,7 @@ pub(super) const POISON: &[u8] = b"poison";
 pub(super) struct Memory {
     /// Index and command, in the order of apply.
     pub(super) commands: Mutex<Vec<(u64, Bytes)>>,
-    /// Snapshots restored.
+    /// The snapshots or a gateway's starts that have replaced the state.
     pub(super) restored: Mutex<u32>,
     /// How long it takes to restore one.
     pub(super) restore_takes: Mutex<Duration>,
@@ -97,7 +99,27 @@ impl StateMachine for Memory {
         *self.lacks_entries.lock()
     }
 
-    async fn restore(&self, mut snapshot: Bytes) -> Result<(), RestoreError> {
+    fn log_epoch(&self) -> u64 {
+        0
+    }
+
+    async fn apply_effects(&self, page: Bytes) -> Result<EffectsApplied, RestoreError> {
+        let page = TestPage::decode(page).map_err(|error| RestoreError(error.to_string()))?;
+        let (through, is_start) = (page.through, page.after == 0);
+        let mut commands = self.commands.lock();
+        if is_start {
+            commands.clear();
+            *self.restored.lock() += 1;
+        }
+        commands.extend(page.commands.into_iter().map(|it| (it.0, it.1.into())));
+        Ok(EffectsApplied { through, is_start })
+    }
+
+    async fn restore_from(
+        &self,
+        load: BoxFuture<'static, Result<Bytes, RestoreError>>,
+    ) -> Result<(), RestoreError> {
+        let mut snapshot = load.await?;
         let mut commands = Vec::new();
         while snapshot.has_remaining() {
             let index = snapshot.get_u64();
@@ -132,6 +154,7 @@ pub(super) struct Node {
     pub(super) consensus: Consensus,
     pub(super) states: Vec<Arc<Memory>>,
     pub(super) fatal: Arc<Mutex<Vec<String>>>,
+    _served: Arc<Replicas>,
 }
 
 /// The id, directory and address of a node, which outlive its restarts.
@@ -246,14 +269,18 @@ pub(super) async fn start(
         made.lock().push(state.clone());
         state
     };
-    let echo = Arc::new(Echo);
+    let layers = Arc::new(HigherLayers::default());
+    let handler = layers.clone();
     let memory = roomcast_platform::memory::Memory::of_machine();
-    let consensus = Consensus::start(memory, config, outside, listener, &machine, echo).await?;
+    let consensus = Consensus::start(memory, config, outside, listener, &machine, handler).await?;
     let states = states.lock().clone();
+    let served = Arc::new(Replicas(consensus.clone(), states.clone()));
+    layers.0.get_or_init(|| Arc::downgrade(&served));
     Ok(Node {
         consensus,
         states,
         fatal,
+        _served: served,
     })
 }
 

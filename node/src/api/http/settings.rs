@@ -1,6 +1,6 @@
 //! The routes that preview a change of the cluster settings, and that confirm one.
 //!
-//! Both need the whole, current state. A thin gateway, or a member that has lost its lease because
+//! Both need the whole, current state. A gateway, or a member that has lost its lease because
 //! its disk is full, passes the request to another member.
 
 use std::collections::BTreeMap;

@@ -175,7 +175,7 @@ fn report(path: &Path, verified: &Verified) -> String {
         lacking,
         state_bytes,
     } = verified;
-    let memory = memory_of(Role::All, 0, false);
+    let memory = memory_of(Role::All, 0);
     let mut text = format!(
         "{} can be restored: {}\nits state takes {}, which needs a memory limit of at least {}",
         path.display(),

@@ -34,7 +34,7 @@ pub(super) fn find(config: &ServeConfig, running: &SettingsPreview) -> Vec<Strin
     }
     // The default limit is that of the node's machine, which is unknown here.
     if let Some(limit) = config.memory_limit {
-        let memory = memory_of(config.role, limit, false);
+        let memory = memory_of(config.role, limit);
         let shortage = stored_state::shortage(running.state_bytes, &memory);
         let outcome = "if this lowers its memory limit, the node will not start";
         all.extend(shortage.map(|why| format!("{outcome}, because {why}")));

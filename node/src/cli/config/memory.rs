@@ -48,8 +48,13 @@ fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<Strin
         namespace_events: running.namespace_event_bytes,
         namespace_sessions: running.namespace_session_bytes,
     };
-    // A gateway is judged as if it held the whole state.
-    let memory = memory_of(role, limit, true);
+    if role == Role::Gateway {
+        let size = show_mebibytes(running.bytes);
+        return Ok(format!(
+            "the cluster's state takes {size}, which a gateway does not hold"
+        ));
+    }
+    let memory = memory_of(role, limit);
     let capacity = memory.state_bytes() as u64;
     let grown = running.bytes.saturating_add(running.bytes / GROWTH_DIVISOR);
     let [size, limit, part, needed] = [
@@ -64,12 +69,6 @@ fn judge(role: Role, limit: u64, running: &MeasureStateResponse) -> Result<Strin
     );
     if demand.fits(capacity - capacity / MARGIN_DIVISOR) {
         Ok(facts)
-    } else if role == Role::Gateway {
-        // Only the gateway's own program knows whether it embeds an application.
-        Ok(format!(
-            "the cluster's state takes {size}, which a thin gateway does not hold; a gateway that \
-             embeds a Rust application needs a memory limit of {needed}"
-        ))
     } else if capacity >= running.capacity {
         Ok(format!(
             "WARNING  {facts}, so the state is full or nearly full; raise memory-limit, or the \

@@ -65,6 +65,8 @@ impl Way {
 
 #[async_trait]
 impl RemoteSession for Way {
+    fn use_compression(&mut self, _: roomcast_engine::wire::Deflate) {}
+
     async fn probed(&mut self) -> Result<(), OwnerLost> {
         let once = 2 * limits::PROBE_RELEASE_AFTER;
         assert!(timeout(once, self.probe.release()).await.is_err());

@@ -241,8 +241,8 @@ async fn a_token_renewal_removes_the_rooms_that_the_new_token_does_not_grant() {
     assert!(answer.contains(r#""ok":true"#), "{answer}");
     assert_eq!(wire.ask(r#"["join","team:blue"]"#).await["ok"], true);
     let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
-    let room = |room: &str| io.members(room, None, 10, false).0.count;
-    assert_eq!((room("team:red"), room("team:blue")), (0, 1));
+    let room = async |room: &str| io.members(room, None, 10, false).await.unwrap().0.count;
+    assert_eq!((room("team:red").await, room("team:blue").await), (0, 1));
     guarded.end().await;
 }
 
@@ -273,13 +273,17 @@ async fn a_changed_policy_file_applies_immediately_unless_it_is_invalid() {
     let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
     std::fs::write(&guarded.file, "[\"/\"]\na = \"jion\"").unwrap();
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    assert_eq!(io.members("join", None, 10, false).0.count, 1);
+    let count = async || io.members("join", None, 10, false).await.unwrap().0.count;
+    assert_eq!(count().await, 1);
     std::fs::write(&guarded.file, "[\"/\"]\na = \"join\"").unwrap();
-    let is_out = |node: &Node| {
-        let io = Io::new(Arc::clone(&node.cluster), "/".into());
-        io.members("join", None, 10, false).0.count == 0
+    let is_out = || async {
+        roomcast_testkit::wait::ensure(count().await == 0, "the socket is still a member")
     };
-    guarded.node.until("leave", is_out).await;
+    let (limit, pause) = (
+        std::time::Duration::from_secs(30),
+        std::time::Duration::from_millis(5),
+    );
+    roomcast_testkit::wait::eventually(limit, pause, is_out).await;
     let left = wire.next().await;
     assert!(
         left.starts_with(r#"42["left",["join","joined","user:ada"]"#),

@@ -197,7 +197,7 @@ async fn a_token_from_a_fast_clock_is_revoked_in_every_group() {
     };
     io.revoke(Revocation::of_identity("ann")).await.unwrap();
     assert_eq!(socket.session.closing().await, CloseReason::TokenRevoked);
-    let listed = io.revocations().remove(0);
+    let listed = io.revocations().await.unwrap().remove(0);
     assert_eq!(
         (listed.issued_through, listed.complete),
         (Some(1 << 40), true)

@@ -28,7 +28,7 @@ pub(crate) struct NamedRooms<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) claims: Option<&'a Claims>,
     group: &'a Group,
-    /// The namespace's rooms according to a member, if this thin gateway does not know them.
+    /// The namespace's rooms according to a member, if this gateway does not know them.
     fetched_count: Option<usize>,
     pub(crate) names: Vec<String>,
 }

@@ -25,7 +25,7 @@ use crate::socketio::emit::target::Audience;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 
-/// The pause before a thin gateway repeats an empty page, because each costs a call to a replica.
+/// The pause before a gateway repeats an empty page, because each costs a call to a replica.
 const THIN_PAUSE: Duration = Duration::from_millis(25);
 
 /// The memory of an item in a page, without its texts.
@@ -346,7 +346,7 @@ impl Follow {
         }
         let query = self.query(StreamFrom::Cursor(cursor));
         self.idle = self.group.idle_stream(&query, cursor);
-        if self.idle.is_none() && self.group.history.consensus.is_thin(self.group.id) {
+        if self.idle.is_none() && self.group.history.consensus.is_gateway() {
             tokio::time::sleep(THIN_PAUSE).await;
         }
     }

@@ -333,7 +333,7 @@ impl Socket {
         {
             return Ok(());
         }
-        // A thin gateway's copy of the session lacks its past memberships.
+        // A gateway's copy of the session lacks its past memberships.
         let (_, session) = self.io().query(FindSession::Id(self.local.id)).await?;
         let session = session.as_deref();
         page.entries.retain(|(_, event)| {

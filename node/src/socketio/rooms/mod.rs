@@ -1,7 +1,7 @@
 //! Reads the members and events of rooms, and joins rooms with a starting point or a token.
 //!
 //! - `query`: reads sockets, rooms and members.
-//! - `synchronous`: the same reads for applications, from this node's replica.
+//! - `lists`: the same reads for applications.
 //! - `history`: reads a room's events in pages.
 //! - `single_event`: reads one event by its offset.
 //! - `page_fit`: fits a page of history to what its client can receive.
@@ -16,10 +16,10 @@ pub(crate) mod boundary;
 pub(super) mod follow;
 pub(super) mod history;
 pub(super) mod join_replay;
+mod lists;
 mod page_fit;
 mod page_memory;
 pub(super) mod query;
 pub(super) mod room_token;
 pub(super) mod roster;
 mod single_event;
-mod synchronous;

@@ -71,7 +71,6 @@ fn fuzz_relayed_events_renewals_and_forwarded_requests() {
                 sid,
                 kind: 2,
                 body: "42[]".into(),
-                accepts_ticket: true,
                 ticket: 1,
             };
             for _ in 0..100 {

@@ -1,4 +1,4 @@
-//! The limits of thin gateways, and of the replicas that serve them.
+//! The limits of gateways, and of the replicas that serve them.
 
 use std::time::Duration;
 

@@ -221,9 +221,6 @@ pub const EFFECTS_MAX: usize = 1024;
 pub const FANOUT_ASKS_MAX: usize = 1024;
 /// Unlogged events and acknowledgements queued for one peer, with the same policy.
 pub const RELAY_QUEUE_MAX: usize = 1024;
-/// The operation size from which a payload is omitted for a gateway that has no socket for the
-/// event. Smaller operations are sent unchanged, because inspecting them would cost more.
-pub const OMITTED_BYTES_MIN: usize = 256;
 /// The largest message between nodes: an entry and its envelope.
 pub const PEER_MESSAGE_BYTES_MAX: usize = 9 * 1024 * 1024;
 /// How long a read waits for this node to apply the position that the caller has seen elsewhere.

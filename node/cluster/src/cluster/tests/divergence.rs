@@ -32,7 +32,11 @@ async fn a_node_that_has_diverged_serves_neither_clients_nor_peers() {
         }),
     )
     .await;
-    group.replica.restore(earlier).await.unwrap();
+    group
+        .replica
+        .restore_from(crate::testing::loaded(earlier))
+        .await
+        .unwrap();
     let hashed = (group.history.applied() + 16).next_power_of_two();
     until("the nodes have hashed their states again", || {
         healthy_group.propose_command(encode(Body::Configure(Configure::default())));

@@ -203,7 +203,12 @@ async fn an_installed_snapshot_ends_the_incarnation_and_leaves_outcomes_unknown(
     world.operation(never_seen, open_operation, false).await;
 
     let snapshot = world.fanout.replica.whole_view().unwrap().encode();
-    world.fanout.replica.restore(snapshot).await.unwrap();
+    world
+        .fanout
+        .replica
+        .restore_from(crate::testing::loaded(snapshot))
+        .await
+        .unwrap();
     let restored = world.applied.recv().await.unwrap();
     world.fanout.applied(restored);
 

@@ -98,8 +98,8 @@ impl Group {
     /// The memory of a copy of so many members. A replica shares their contents with its state.
     #[must_use]
     pub fn roster_bytes(&self, count: usize, content_bytes: usize) -> usize {
-        let is_thin = self.history.consensus.is_thin(self.id);
-        count * limits::PRESENCE_MEMBER_BYTES + if is_thin { content_bytes } else { 0 }
+        let is_gateway = self.history.consensus.is_gateway();
+        count * limits::PRESENCE_MEMBER_BYTES + if is_gateway { content_bytes } else { 0 }
     }
 }
 

@@ -56,7 +56,6 @@ impl Owner {
         ForwardRequest {
             sid: polling.session().sid().reveal(),
             kind: ForwardKind::Get.into(),
-            accepts_ticket: true,
             ..ForwardRequest::default()
         }
     }
@@ -119,16 +118,6 @@ async fn a_ticket_is_valid_for_one_session_and_expires() {
     settle().await;
     assert_eq!(fetch(&get).await, Err(RequestError::Unknown));
     assert_eq!(owner.used(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_forwarder_gets_the_response_at_once() {
-    let owner = Owner::new();
-    let get = ForwardRequest {
-        accepts_ticket: false,
-        ..owner.get().await
-    };
-    assert_eq!(owner.serve(get).await.unwrap().payload.len(), BYTES);
 }
 
 #[test]

@@ -91,12 +91,11 @@ impl Upgrade {
 
 #[async_trait]
 impl RemoteSession for Upgrade {
-    fn use_compression(&mut self, deflate: Deflate) -> bool {
+    fn use_compression(&mut self, deflate: Deflate) {
         self.compression = Some(WebSocketCompression {
             bytes_min: deflate.bytes_min,
             small_window: deflate.small_window,
         });
-        true
     }
 
     async fn probed(&mut self) -> Result<(), OwnerLost> {
