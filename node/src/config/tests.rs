@@ -40,9 +40,13 @@ fn check(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> Result<ServeConf
     let lookup = |name: &str| variables.get(name).map(|text| OsString::from(*text));
     // Equal values from different sources compare equal.
     let config = ServeConfig::check(Sources::collect(&flags, &lookup));
-    let sources = Sources::default();
+    let (sources, new_data_dir) = (Sources::default(), None);
     config
-        .map(|config| ServeConfig { sources, ..config })
+        .map(|config| ServeConfig {
+            sources,
+            new_data_dir,
+            ..config
+        })
         .map_err(|ConfigErrors(errors)| {
             let own = format!("{}", dir.path().join("r.toml").display());
             let anonymous = |text: String| text.replace(&own, "r.toml");

@@ -261,9 +261,9 @@ mod tests {
             "reason": "no quorum",
             "nodes": [
                 { "id": 1, "address": "a.example:5001", "up": false, "last_contact_ms": 32_140,
-                  "error": "Connection refused" },
-                { "id": 2, "address": "b:5001", "up": true, "last_contact_ms": 0, "error": null },
-                { "id": 3, "address": "c:5001", "up": true, "last_contact_ms": 99, "error": null },
+                  "error": "Connection refused", "votes": true },
+                { "id": 2, "address": "b:5001", "up": true, "last_contact_ms": 0, "votes": true },
+                { "id": 3, "address": "c:5001", "up": true, "last_contact_ms": 99, "votes": true },
             ],
             "round_trips": [
                 { "from": 2, "to": 1, "ms": 220.04, "max_ms": 100.0 },
@@ -313,7 +313,7 @@ mod tests {
     fn the_hash_column_is_omitted_unless_requested() {
         let response = json!({
             "node_id": 2, "cluster_id": "c1", "version": "0.1.0", "zone": null, "ready": true,
-            "reason": null,
+            "reason": null, "nodes": [], "gateways": [], "backends": [], "settings": [],
             "groups": [{
                 "group": 0, "leader": 2, "term": 3, "applied": 12, "first": 1,
                 "connected": 2, "away": 1, "hash": "",

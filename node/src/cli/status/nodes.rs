@@ -118,8 +118,9 @@ mod tests {
             |number: u64| format!("chat-{number}.chat-peers.production.svc.cluster.local:5000");
         let report: NodeReport = from_value(json!({
             "node_id": 1, "cluster_id": "c", "version": "0.3.0", "ready": true, "groups": [],
+            "backends": [], "settings": [],
             "nodes": [
-                { "id": 1, "address": pod(0), "up": true },
+                { "id": 1, "address": pod(0), "up": true, "votes": true },
                 { "id": 2, "address": pod(1), "up": true, "last_contact_ms": 99, "votes": false },
             ],
             "gateways": [

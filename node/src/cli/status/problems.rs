@@ -103,8 +103,12 @@ mod tests {
 
     use super::*;
 
-    /// The text and the exit code for a response of `/v1/problems`.
-    fn shown(response: Value) -> (String, u8) {
+    /// The text and the exit code for a response of `/v1/problems`. Absent lists are empty.
+    fn shown(mut response: Value) -> (String, u8) {
+        for list in ["unreached", "round_trips", "config_warnings", "hosts"] {
+            let fields = response.as_object_mut().unwrap();
+            fields.entry(list).or_insert(json!([]));
+        }
         let all: Problems = serde_json::from_value(response).unwrap();
         (format_problems(Ok(&all)), exit_code(Some(&all)))
     }
@@ -117,7 +121,7 @@ mod tests {
             { "level": "error", "name": "NotReady", "nodes": [1], "what": "node 1 is not ready",
               "help": "wait", "see": "b.md", "details": ["no lease"], "caused_by": 0 },
             { "level": "warning", "name": "TwoVoters", "nodes": [1], "what": "two voters",
-              "help": "add one", "see": "c.md" },
+              "help": "add one", "see": "c.md", "details": [] },
         ]}));
         let expected = [
             "ERROR    node 3 is down (reported by nodes 1, 2)",
@@ -137,7 +141,7 @@ mod tests {
         for (name, expected) in [("PeerDown", 1), ("NotReady", 1), ("DiskFilling", 3)] {
             let (_, code) = shown(json!({ "problems": [
                 { "level": "warning", "name": name, "nodes": [1], "what": "", "help": "",
-                  "see": "" },
+                  "see": "", "details": [] },
             ]}));
             assert_eq!(code, expected, "{name}");
         }

@@ -40,8 +40,9 @@ fn every_value_of_the_configuration_is_read_by_something() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     let mut sources = Vec::new();
     read_sources(&root, &mut sources);
-    // This file describes unknown variables, not settings.
-    sources.retain(|(path, _)| *path != root.join("config/variables.rs"));
+    // These files describe unknown variables and kinds of value, not settings.
+    let others = ["config/variables.rs", "config/syntax.rs"].map(|file| root.join(file));
+    sources.retain(|(path, _)| !others.contains(path));
     let places = ["config", "auth/tokens/settings.rs"].map(|place| root.join(place));
     let is_config = |path: &Path| places.iter().any(|place| path.starts_with(place));
     let configuration = sources.iter().filter(|(path, _)| is_config(path));

@@ -72,7 +72,7 @@ websocket-compression | on | `on` is not a valid size => off, or a number
 write-interval | 1s | `1s` is out of range => 0ms to 250ms
 allow-eio3 | maybe | `maybe` is not a valid value => on or off
 http-compression | on | `on` is not a valid size => off, or a number
-http-compression | 2GiB | `2GiB` is out of range => off, or 0B to 1GiB
+http-compression | 2GiB | `2GiB` is out of range => off, or 0 to 1GiB
 offsets | some | `some` is not a valid value => known or all
 http-idle-timeout | 0s | `0ms` is out of range => 1s to 1d
 backend-policies | /chat | has `/chat` without a policy => NAMESPACE=POLICY
