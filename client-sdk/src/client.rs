@@ -105,17 +105,6 @@ impl ClientBuilder {
 }
 
 impl Client {
-    /// Short for [`Client::builder`] with `options`.
-    ///
-    /// # Errors
-    /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].
-    pub fn new<E: AsRef<str>>(
-        endpoints: impl IntoIterator<Item = E>,
-        options: ClientOptions,
-    ) -> Result<Self, ClientError> {
-        Self::builder(endpoints).options(options).build()
-    }
-
     /// Starts to configure a client. An endpoint is any node or load balancer, as
     /// `wss://host:port[/path/]` or, without TLS, `ws://`.
     pub fn builder<E: AsRef<str>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {

@@ -42,7 +42,10 @@ impl SdkSocket {
             connect_timeout: CONNECT_TIMEOUT,
             ..ClientOptions::default()
         };
-        let client = Client::new([format!("ws://{addr}")], options).expect("a good endpoint");
+        let client = Client::builder([format!("ws://{addr}")])
+            .options(options)
+            .build()
+            .expect("a good endpoint");
         let options = SocketOptions {
             auth: Value::Object(auth),
             ..SocketOptions::default()

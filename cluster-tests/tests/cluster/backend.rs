@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use roomcast_client::{Args, Client, ClientOptions, Notice, Socket, SocketOptions};
+use roomcast_client::{Args, Client, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::backend::{KEEP, NAMESPACE, TAKE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_testkit::wait::until;
@@ -47,7 +47,7 @@ impl Sender {
     /// Starts sending numbers, beginning with `first`.
     fn start(addr: SocketAddr, first: u64) -> Self {
         let url = format!("ws://{addr}");
-        let client = Client::new([url], ClientOptions::default()).unwrap();
+        let client = Client::builder([url]).build().unwrap();
         let (socket, mut inbox) = client.socket(NAMESPACE, SocketOptions::default()).unwrap();
         let seen = Arc::new(Seen::default());
         let hearing = Arc::clone(&seen);
@@ -277,7 +277,7 @@ async fn a_timed_out_call_from_another_node_frees_its_window_slot() {
     let cluster = Cluster::start(&spec).await.unwrap();
     let backend = TestBackend::with_window(apis(&cluster, 0), 1);
     let url = format!("ws://{}", cluster.clients()[1]);
-    let client = Client::new([url], ClientOptions::default()).unwrap();
+    let client = Client::builder([url]).build().unwrap();
     let (socket, mut inbox) = client.socket(NAMESPACE, SocketOptions::default()).unwrap();
     let connected = timeout(LIMIT, inbox.recv()).await.unwrap();
     assert!(matches!(connected, Some(Notice::Connected(_))));

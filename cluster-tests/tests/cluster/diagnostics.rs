@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_client::{Client, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::mesh::Mesh;
@@ -59,7 +59,9 @@ async fn registered(api: SocketAddr, count: usize) {
 }
 
 async fn connect(address: SocketAddr, identity: &str) -> (Client, Socket, Inbox) {
-    let client = Client::new([format!("ws://{address}")], ClientOptions::default()).unwrap();
+    let client = Client::builder([format!("ws://{address}")])
+        .build()
+        .unwrap();
     let options = SocketOptions {
         auth: json!({ "identity": identity }),
         ..SocketOptions::default()

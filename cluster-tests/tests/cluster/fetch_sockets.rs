@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use roomcast_client::{Args, Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_client::{Args, Client, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use serde_json::Value;
@@ -15,7 +15,7 @@ const SOCKETS_PER_NODE: usize = 8;
 /// Connects a member of the room `r` to one fixed node.
 async fn member(cluster: &Cluster, node: usize) -> (Client, Socket, Inbox) {
     let url = format!("ws://{}", cluster.addrs[node].client);
-    let client = Client::new([&url], ClientOptions::default()).unwrap();
+    let client = Client::builder([&url]).build().unwrap();
     let (socket, mut inbox) = client.socket("/", SocketOptions::default()).unwrap();
     let connected = timeout(LIMIT, inbox.recv()).await.unwrap().unwrap();
     assert!(matches!(connected, Notice::Connected(_)), "{connected:?}");

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use roomcast_client::{Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_client::{Client, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ports::PortBlock;
@@ -75,7 +75,7 @@ struct Person {
 impl Person {
     async fn come(cluster: &Cluster, node: usize, namespace: &str, identity: &str) -> Self {
         let url = format!("ws://{}", cluster.addrs[node].client);
-        let client = Client::new([&url], ClientOptions::default()).unwrap();
+        let client = Client::builder([&url]).build().unwrap();
         let options = SocketOptions {
             auth: json!({ "identity": identity }),
             ..SocketOptions::default()

@@ -5,9 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use roomcast_client::{
-    AckError, Args, Client, ClientOptions, Event, Inbox, Notice, Socket, SocketOptions,
-};
+use roomcast_client::{AckError, Args, Client, Event, Inbox, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::prerequisite::installed;
 use serde_json::{Value, json};
@@ -56,7 +54,7 @@ struct Person {
 impl Person {
     fn come(cluster: &Cluster, node: usize, identity: &str) -> Self {
         let url = format!("ws://{}", cluster.addrs[node].client);
-        let client = Client::new([&url], ClientOptions::default()).unwrap();
+        let client = Client::builder([&url]).build().unwrap();
         let options = SocketOptions {
             auth: json!({ "identity": identity }),
             ..SocketOptions::default()

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use roomcast::{Connect, ConnectNext, Namespace, ServeConfig, Server, ServerBuilder, from_fn};
-use roomcast_client::{
-    Args, Client, ClientOptions, Connected, Event, Inbox, Notice, SocketOptions,
-};
+use roomcast_client::{Args, Client, Connected, Event, Inbox, Notice, SocketOptions};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -71,7 +69,7 @@ impl Person {
     /// Connects a client to `/app`.
     pub(crate) async fn join(server: &Server, name: &str) -> Self {
         let url = format!("ws://{}", server.client_addr());
-        let client = Client::new([&url], ClientOptions::default()).expect("a good URL");
+        let client = Client::builder([&url]).build().expect("a good URL");
         let options = SocketOptions {
             auth: json!({ "name": name }),
             ..SocketOptions::default()

@@ -95,7 +95,9 @@ async fn namespaces_are_served_by_name_then_by_pattern_then_all_others() {
         ("/", "other"),
         ("/own", "handler"),
     ] {
-        let client = roomcast_client::Client::new([&url], Default::default()).expect("a URL");
+        let client = roomcast_client::Client::builder([&url])
+            .build()
+            .expect("a URL");
         let (socket, mut inbox) = client
             .socket(namespace, Default::default())
             .expect("a name");

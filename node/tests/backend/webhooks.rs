@@ -15,7 +15,7 @@ use axum::routing::post;
 use parking_lot::Mutex;
 use ring::hmac;
 use roomcast::{ServeConfig, Server};
-use roomcast_client::{Args, Client, ClientOptions, Inbox, Notice, Socket, SocketOptions};
+use roomcast_client::{Args, Client, Inbox, Notice, Socket, SocketOptions};
 use roomcast_proto::engineio::base64;
 use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
@@ -180,7 +180,7 @@ impl Stage {
 
     fn come(&self, auth: Value) -> (Client, Socket, Inbox) {
         let url = format!("ws://{}", self.server.client_addr());
-        let client = Client::new([&url], ClientOptions::default()).expect("a good URL");
+        let client = Client::builder([&url]).build().expect("a good URL");
         let options = SocketOptions {
             auth,
             ..SocketOptions::default()

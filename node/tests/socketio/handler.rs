@@ -11,7 +11,7 @@ use roomcast::socketio::{
     Ack, Admission, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Rejection, Socket,
     Target, Unadmitted,
 };
-use roomcast_client::{Args, Client, ClientOptions, Connected, Inbox, Notice, SocketOptions};
+use roomcast_client::{Args, Client, Connected, Inbox, Notice, SocketOptions};
 use roomcast_cluster::{Cluster, Startup};
 use roomcast_engine::{DrainPace, Engine, EngineConfig};
 use roomcast_platform::shutdown::Tasks;
@@ -222,7 +222,7 @@ impl Node {
 
     /// A named client in its place.
     async fn join(&mut self, name: &str) -> Person {
-        let client = Client::new([&self.url], ClientOptions::default()).expect("a good URL");
+        let client = Client::builder([&self.url]).build().expect("a good URL");
         let options = SocketOptions {
             auth: json!({ "name": name }),
             ..SocketOptions::default()
@@ -404,7 +404,7 @@ async fn each_disconnect_has_its_reason_and_a_resume_keeps_the_socket_id() {
 #[tokio::test]
 async fn a_rejected_client_gets_the_reason() {
     let node = Node::start().await;
-    let client = Client::new([&node.url], ClientOptions::default()).expect("a good URL");
+    let client = Client::builder([&node.url]).build().expect("a good URL");
     let namespace = client.socket("/app", SocketOptions::default());
     let (_socket, mut inbox) = namespace.expect("a namespace");
     match timeout(LIMIT, inbox.recv()).await.expect("nothing comes") {
