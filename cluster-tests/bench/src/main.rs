@@ -9,8 +9,7 @@
 //! suite's module lists its options.
 //!
 //! - `customers`: the suites `cells`, `split`, `neighbours` and `flood`.
-//! - `lean`: clients with TLS that can be slow or stall.
-//! - `load`: the clients, and the other servers.
+//! - `load`: the loads that the suites share, and the other servers.
 //! - `meter`: the CPU time of a measurement, and the reasons to doubt it.
 //! - `options`: reads the environment.
 //! - `overload`: the suite `overload`.
@@ -20,7 +19,6 @@
 //! - `workloads`: the costs of single operations, such as a delivery or a connect.
 
 mod customers;
-mod lean;
 mod load;
 mod meter;
 mod options;

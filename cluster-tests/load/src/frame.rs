@@ -1,27 +1,36 @@
 //! Writes and finds WebSocket frames.
 
-/// Appends a text frame with the zero mask.
-pub fn put_frame(frame: &mut Vec<u8>, text: &[u8]) {
-    put_head(frame, 0x80, text.len());
-    frame.extend([0; 4]);
-    frame.extend(text);
+/// The opcode of a message's later fragments.
+pub const CONTINUATION: u8 = 0;
+/// The opcode of a text message.
+pub const TEXT: u8 = 1;
+/// The opcode of a binary message.
+pub const BINARY: u8 = 2;
+/// The opcode of a close frame.
+pub const CLOSE: u8 = 8;
+pub(crate) const PING: u8 = 9;
+pub(crate) const PONG: u8 = 10;
+
+/// Appends a client's frame, whose payload consists of these parts.
+pub(crate) fn put_frame(frame: &mut Vec<u8>, opcode: u8, parts: &[&[u8]]) {
+    put_client_head(frame, opcode, parts.iter().map(|part| part.len()).sum());
+    parts.iter().for_each(|part| frame.extend_from_slice(part));
 }
 
-/// Appends the response to a WebSocket ping.
-pub(crate) fn put_pong(frame: &mut Vec<u8>, payload: &[u8]) {
-    let start = frame.len();
-    put_frame(frame, payload);
-    frame[start] = 0x8a;
+/// Appends the head of a client's frame. Its zero mask leaves the payload unchanged.
+pub fn put_client_head(frame: &mut Vec<u8>, opcode: u8, length: usize) {
+    put_head(frame, opcode, 0x80, length);
+    frame.extend([0; 4]);
 }
 
 /// Appends a text frame as servers send it: without a mask.
 pub fn put_server_frame(frame: &mut Vec<u8>, text: &[u8]) {
-    put_head(frame, 0, text.len());
+    put_head(frame, TEXT, 0, text.len());
     frame.extend(text);
 }
 
-fn put_head(frame: &mut Vec<u8>, mask: u8, length: usize) {
-    frame.push(0x81);
+fn put_head(frame: &mut Vec<u8>, opcode: u8, mask: u8, length: usize) {
+    frame.push(0x80 | opcode);
     match length {
         0..126 => frame.push(mask | u8::try_from(length).unwrap_or(0)),
         126..65_536 => {
@@ -62,11 +71,12 @@ mod tests {
         for length in [0, 1, 125, 126, 65_535, 65_536] {
             let text = vec![b'x'; length];
             let mut frame = Vec::new();
-            for put in [put_frame, put_server_frame] {
+            let put_text = |frame: &mut Vec<u8>, text: &[u8]| put_frame(frame, TEXT, &[text]);
+            for put in [put_text, put_server_frame] {
                 frame.clear();
                 put(&mut frame, &text);
                 let end = frame.len();
-                assert_eq!(frame_at(&frame), Some((1, end - length, end)));
+                assert_eq!(frame_at(&frame), Some((TEXT, end - length, end)));
                 assert_eq!(frame_at(&frame[..end - 1]), None);
             }
         }

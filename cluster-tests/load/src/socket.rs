@@ -1,388 +1,279 @@
-//! A minimal Socket.IO connection that inspects incoming frames in its read buffer.
+//! The Socket.IO client of all benchmarks, for Roomcast and for the other servers.
+//!
+//! Every method fails when the connection ends. A negative response is a [`Rejection`].
 
-use std::fmt::Display;
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::{self, Write};
+use std::net::SocketAddr;
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
-use tokio_rustls::client::TlsStream;
-use tokio_util::either::Either;
+use serde_json::Value;
 
-use crate::frame::{frame_at, put_frame, put_pong};
+use crate::connector::Connector;
+use crate::packet::{Kind, Packet};
+use crate::rejection::Rejection;
+use crate::websocket::WebSocket;
 
-/// The default path of Socket.IO.
-pub const PATH: &str = "/socket.io/";
-/// The initial buffer size. The buffer grows when a frame does not fit.
-const BUFFER_BYTES: usize = 8 * 1024;
-/// The size limit of a handshake response.
-const HEAD_BYTES_MAX: usize = 64 * 1024;
-/// A larger message ends the connection.
-const MESSAGE_BYTES_MAX: usize = 256 << 20;
-
-/// A TCP connection, with or without TLS.
-pub type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
-
-/// A connection after its WebSocket handshake.
+/// A connection with sockets in one or more namespaces, of which one is selected.
 #[derive(Debug)]
-pub struct LeanSocket<S = Stream> {
-    stream: S,
-    buffer: Vec<u8>,
-    /// Bytes in the buffer.
-    filled: usize,
-    /// Frames that have not been written completely.
-    output: Vec<u8>,
-    /// The bytes of `output` that the stream has taken.
-    written: usize,
-    /// The start of a message that a proxy has split into fragments.
-    fragments: Vec<u8>,
-    /// Further header lines of the handshake.
-    headers: &'static str,
-    /// The namespace of [`LeanSocket::packet`] and of joins, unless it is the main one.
-    namespace: Option<Box<str>>,
+pub struct LeanSocket {
+    websocket: WebSocket,
+    namespace: String,
+    next_id: u64,
+    /// The start of the packet that is being sent. It is kept to save an allocation.
+    head: Vec<u8>,
 }
 
 impl LeanSocket {
-    /// Opens a WebSocket and connects to the main namespace.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
+    /// Wraps a WebSocket whose Engine.IO handshake has been read.
+    #[must_use]
+    pub fn over(websocket: WebSocket) -> Self {
+        Self {
+            websocket,
+            namespace: "/".to_owned(),
+            next_id: 0,
+            head: Vec::new(),
+        }
+    }
+
+    /// Connects to the main namespace, without TLS and without a payload.
     pub async fn connect(addr: SocketAddr) -> io::Result<Self> {
-        let mut socket = Self::open(addr).await?;
-        socket.begin(addr, "").await?;
-        Ok(socket)
+        Ok(Self::connect_with(addr, "").await?.0)
     }
 
-    /// Opens a WebSocket without connecting to a namespace.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake.
-    pub async fn handshake(addr: SocketAddr) -> io::Result<Self> {
-        let mut socket = Self::open(addr).await?;
-        socket.upgrade(addr, PATH, "").await?;
-        socket.wait_for(b"0{").await?;
-        Ok(socket)
-    }
-
-    /// Connects with a JSON object as the CONNECT payload, and also returns the server's payload.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
+    /// Like [`Self::connect`], with a payload. Also returns the server's payload.
     pub async fn connect_with(addr: SocketAddr, auth: &str) -> io::Result<(Self, String)> {
-        let mut socket = Self::open(addr).await?;
-        let answer = socket.begin(addr, auth).await?;
-        Ok((socket, answer))
+        Self::open(&Connector::default(), addr, "/", auth).await
     }
 
-    /// Connects with a browser's offer of compression. Messages are not inflated.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_offering_compression(addr: SocketAddr) -> io::Result<Self> {
-        let mut socket = Self::open(addr).await?;
-        socket.headers = "Sec-WebSocket-Extensions: permessage-deflate; client_max_window_bits\r\n";
-        socket.begin(addr, "").await?;
-        Ok(socket)
-    }
-
-    /// Like [`LeanSocket::connect`], over an open stream.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_over(stream: TcpStream) -> io::Result<Self> {
-        let addr = stream.peer_addr()?;
-        let mut socket = Self::over(stream)?;
-        socket.begin(addr, "").await?;
-        Ok(socket)
-    }
-
-    /// Like [`LeanSocket::connect_with`], over an open TLS stream and to another namespace.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake or the CONNECT.
-    pub async fn connect_over_tls(
-        stream: TlsStream<TcpStream>,
+    /// Opens a WebSocket, and [enters](Self::enter) a namespace.
+    pub async fn open(
+        connector: &Connector,
+        addr: SocketAddr,
         namespace: &str,
         auth: &str,
     ) -> io::Result<(Self, String)> {
-        let addr = stream.get_ref().0.peer_addr()?;
-        let mut socket = Self::new(Either::Right(Box::new(stream)));
-        socket.namespace = Some(namespace.into());
-        let answer = socket.begin(addr, auth).await?;
-        Ok((socket, answer))
+        let mut socket = Self::over(connector.websocket(addr, "").await?);
+        socket.skip_to(b"0{").await?;
+        let payload = socket.enter(namespace, auth).await?;
+        Ok((socket, payload))
     }
 
     /// Upgrades a long-polling connection.
-    ///
-    /// # Errors
-    /// When the server rejects the upgrade.
-    pub async fn upgrade_from_polling(addr: SocketAddr, sid: &str) -> io::Result<Self> {
-        let mut socket = Self::open(addr).await?;
-        socket.upgrade(addr, PATH, &format!("&sid={sid}")).await?;
+    pub async fn upgrade(addr: SocketAddr, sid: &str) -> io::Result<Self> {
+        let (connector, query) = (Connector::default(), format!("&sid={sid}"));
+        let mut socket = Self::over(connector.websocket(addr, &query).await?);
         socket.send(b"2probe").await?;
-        socket.wait_for(b"3probe").await?;
+        socket.skip_to(b"3probe").await?;
         socket.send(b"5").await?;
         Ok(socket)
     }
 
-    /// Like [`LeanSocket::handshake`], from a given local address.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake.
-    pub async fn handshake_from(source: Ipv4Addr, addr: SocketAddr) -> io::Result<Self> {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind((source, 0).into())?;
-        let mut socket = Self::over(socket.connect(addr).await?)?;
-        socket.upgrade(addr, PATH, "").await?;
-        socket.wait_for(b"0{").await?;
-        Ok(socket)
-    }
-
-    async fn open(addr: SocketAddr) -> io::Result<Self> {
-        Self::over(TcpStream::connect(addr).await?)
-    }
-
-    /// Connects, and returns the server's payload.
-    async fn begin(&mut self, addr: SocketAddr, auth: &str) -> io::Result<String> {
-        self.upgrade(addr, PATH, "").await?;
-        self.wait_for(b"0{").await?;
-        self.send(self.packet("40", auth).as_bytes()).await?;
-        let start = self.packet("40", "{");
-        let mut answer = self.wait_for(start.as_bytes()).await?;
-        Ok(answer.split_off(start.len() - 1))
-    }
-
-    fn over(stream: TcpStream) -> io::Result<Self> {
-        stream.set_nodelay(true)?;
-        Ok(Self::new(Either::Left(stream)))
-    }
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> LeanSocket<S> {
-    /// Wraps a stream. Call [`LeanSocket::upgrade`] next.
-    pub fn new(stream: S) -> Self {
-        Self {
-            stream,
-            buffer: vec![0; BUFFER_BYTES],
-            filled: 0,
-            output: Vec::new(),
-            written: 0,
-            fragments: Vec::new(),
-            headers: "",
-            namespace: None,
-        }
-    }
-
-    /// Performs the WebSocket handshake. Each parameter of `query` begins with `&`.
-    ///
-    /// # Errors
-    /// When the server rejects the handshake.
-    pub async fn upgrade(&mut self, host: impl Display, path: &str, query: &str) -> io::Result<()> {
-        let headers = self.headers;
-        let request = format!(
-            "GET {path}?EIO=4&transport=websocket&roomcast=1{query} HTTP/1.1\r\n\
-             Host: {host}\r\n{headers}Connection: Upgrade\r\n\
-             Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
-             Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
-        );
-        self.stream.write_all(request.as_bytes()).await?;
-        self.stream.flush().await?;
-        while self.filled < HEAD_BYTES_MAX {
-            self.fill().await?;
-            let head = &self.buffer[..self.filled];
-            let Some(end) = head.windows(4).position(|bytes| bytes == b"\r\n\r\n") else {
-                continue;
-            };
-            if !head.starts_with(b"HTTP/1.1 101") {
-                let head = String::from_utf8_lossy(head);
-                let status = head.lines().next().unwrap_or_default();
-                return Err(io::Error::other(format!(
-                    "the WebSocket handshake got {status:?}"
-                )));
-            }
-            self.buffer.copy_within(end + 4..self.filled, 0);
-            self.filled -= end + 4;
-            return Ok(());
-        }
-        Err(io::Error::other(
-            "the response to the WebSocket handshake is too long",
-        ))
-    }
-
-    /// The namespace to which the socket has connected over TLS, and otherwise the main one.
+    /// The selected namespace.
+    #[must_use]
     pub fn namespace(&self) -> &str {
-        self.namespace.as_deref().unwrap_or("/")
+        &self.namespace
     }
 
-    /// A packet of a kind such as `42`, in [`LeanSocket::namespace`].
-    pub fn packet(&self, kind: &str, content: impl Display) -> String {
-        match &self.namespace {
-            Some(namespace) => format!("{kind}{namespace},{content}"),
-            None => format!("{kind}{content}"),
-        }
+    /// Selects the namespace of the following packets.
+    pub fn select(&mut self, namespace: &str) {
+        namespace.clone_into(&mut self.namespace);
     }
 
-    /// Connects another namespace.
-    ///
-    /// # Errors
-    /// When the server rejects it, or the connection ends first.
-    pub async fn enter(&mut self, namespace: &str) -> io::Result<()> {
-        self.send(format!("40{namespace},").as_bytes()).await?;
-        self.wait_for(format!("40{namespace},{{").as_bytes())
-            .await
-            .map(drop)
+    /// Selects a namespace, and connects to it. `auth` is a JSON object, or empty. Returns the
+    /// server's CONNECT payload.
+    pub async fn enter(&mut self, namespace: &str, auth: &str) -> io::Result<String> {
+        self.request_entry(namespace, auth).await?;
+        let response = |message: &[u8]| {
+            Some(match Packet::parse(message) {
+                Some(packet) if packet.namespace != namespace => return None,
+                Some(packet) if packet.kind == Kind::Connect => Ok(packet.text()),
+                Some(packet) if packet.kind == Kind::ConnectError => {
+                    Err(Rejection::Connect(packet.text()).into())
+                }
+                _ => Err(io::Error::other("the response to CONNECT is invalid")),
+            })
+        };
+        self.websocket.until(response).await?
     }
 
-    /// Joins a room and waits for the acknowledgement.
-    ///
-    /// # Errors
-    /// When the connection ends first.
+    /// Like [`Self::enter`], without waiting for the response.
+    pub async fn request_entry(&mut self, namespace: &str, auth: &str) -> io::Result<()> {
+        self.select(namespace);
+        self.send_packet(b"40", None, auth).await
+    }
+
+    /// Ends the session in the selected namespace.
+    pub async fn disconnect(&mut self) -> io::Result<()> {
+        self.send_packet(b"41", None, "").await
+    }
+
+    /// Sends an event with the next acknowledgement ID. `event` is the JSON array of its name and
+    /// arguments.
+    pub async fn emit(&mut self, event: &str) -> io::Result<()> {
+        let id = self.new_id();
+        self.emit_as(id, event).await
+    }
+
+    /// Like [`Self::emit`], with the caller's ID.
+    pub async fn emit_as(&mut self, id: u64, event: &str) -> io::Result<()> {
+        self.send_packet(b"42", Some(id), event).await
+    }
+
+    /// Waits for the next acknowledgement, whatever its ID. Earlier events go to `heed`.
+    pub async fn acknowledgement(&mut self, heed: impl FnMut(&[u8])) -> io::Result<()> {
+        self.response(None, heed, |_| ()).await
+    }
+
+    /// Emits an event, and waits for its own acknowledgement.
+    pub async fn ask(&mut self, event: &str) -> io::Result<()> {
+        let id = self.new_id();
+        self.emit_as(id, event).await?;
+        self.response(Some(id), |_| (), |_| ()).await
+    }
+
+    /// Like [`Self::ask`], and returns the acknowledgement's first argument.
+    pub async fn query(&mut self, event: &str) -> io::Result<Value> {
+        let id = self.new_id();
+        self.emit_as(id, event).await?;
+        let mut arguments = self
+            .response(Some(id), |_| (), |packet| packet.json())
+            .await?;
+        Ok(arguments.get_mut(0).map(Value::take).unwrap_or_default())
+    }
+
+    /// Joins a room, whose name must need no escapes in JSON.
     pub async fn join(&mut self, room: &str) -> io::Result<()> {
-        self.join_json(&format!("\"{room}\"")).await
+        self.ask(&format!("[\"join\",\"{room}\"]")).await
     }
 
-    /// Like [`LeanSocket::join`], for a JSON string or an array of them.
-    ///
-    /// # Errors
-    /// When the connection ends first.
-    pub async fn join_json(&mut self, rooms: &str) -> io::Result<()> {
-        let join = self.packet("42", format_args!("0[\"join\",{rooms}]"));
-        self.send(join.as_bytes()).await?;
-        let answer = self.wait_for(self.packet("43", "0[").as_bytes()).await?;
-        match answer.contains("[{\"ok\":true") {
-            true => Ok(()),
-            false => Err(io::Error::other(answer)),
-        }
-    }
-
-    /// Sends one text message, masked by the zero key.
-    ///
-    /// # Errors
-    /// When the connection is gone.
-    pub async fn send(&mut self, text: &[u8]) -> io::Result<()> {
-        put_frame(&mut self.output, text);
-        self.flush().await
-    }
-
-    /// Writes the pending frames. After a cancellation, the next call continues.
-    async fn flush(&mut self) -> io::Result<()> {
-        while self.written < self.output.len() {
-            match self.stream.write(&self.output[self.written..]).await? {
-                0 => return Err(io::ErrorKind::WriteZero.into()),
-                count => self.written += count,
-            }
-        }
-        self.stream.flush().await?;
-        self.output.clear();
-        self.written = 0;
-        Ok(())
+    /// Sends a whole message.
+    pub async fn send(&mut self, message: &[u8]) -> io::Result<()> {
+        self.websocket.send(&[message]).await
     }
 
     /// Reads once if the buffer has no message, and passes each complete message except pings to
-    /// `heed`. Responds to pings. Cancel safe.
-    ///
-    /// # Errors
-    /// When the connection ends.
-    pub async fn read(&mut self, mut heed: impl FnMut(&[u8])) -> io::Result<()> {
-        if frame_at(&self.buffer[..self.filled]).is_none() {
-            self.fill().await?;
-        }
-        self.take(usize::MAX, &mut heed)?;
-        if !self.output.is_empty() {
-            self.flush().await?;
-        }
-        Ok(())
+    /// `heed`. Cancel safe.
+    pub async fn read(&mut self, heed: impl FnMut(&[u8])) -> io::Result<()> {
+        self.websocket.read(heed).await
     }
 
-    /// Reads and discards one byte.
-    ///
-    /// # Errors
-    /// When the connection ends.
-    pub async fn sip(&mut self) -> io::Result<()> {
-        self.stream.read_u8().await.map(drop)
-    }
-
-    /// Handles up to `frames` frames of the buffer.
-    fn take(&mut self, frames: usize, heed: &mut impl FnMut(&[u8])) -> io::Result<()> {
-        let mut at = 0;
-        for _ in 0..frames {
-            let Some((opcode, start, end)) = frame_at(&self.buffer[at..self.filled]) else {
-                break;
-            };
-            let is_final = self.buffer[at] & 0x80 != 0;
-            let payload = &self.buffer[at + start..at + end];
-            match opcode {
-                1 if is_final && payload == b"2" => put_frame(&mut self.output, b"3"),
-                1 | 2 if is_final => heed(payload),
-                0..=2 => {
-                    self.fragments.extend(payload);
-                    if is_final {
-                        heed(&std::mem::take(&mut self.fragments));
-                    }
-                }
-                8 => return Err(io::ErrorKind::ConnectionAborted.into()),
-                9 => put_pong(&mut self.output, payload),
-                _ => {}
-            }
-            at += end;
-        }
-        self.buffer.copy_within(at..self.filled, 0);
-        self.filled -= at;
-        Ok(())
-    }
-
-    /// Reads up to the first message with this prefix. Later messages stay unread.
-    async fn wait_for(&mut self, prefix: &[u8]) -> io::Result<String> {
-        loop {
-            let message = self.next().await?;
-            // Fail on a rejected CONNECT, whatever prefix is expected.
-            if message.starts_with(b"44") {
-                return Err(io::Error::other(
-                    String::from_utf8_lossy(&message).into_owned(),
-                ));
-            }
-            if message.starts_with(prefix) {
-                return Ok(String::from_utf8_lossy(&message).into_owned());
-            }
-        }
-    }
-
-    /// The next message that is not a ping.
-    ///
-    /// # Errors
-    /// When the connection ends.
+    /// The next message that is not a ping. Cancel safe.
     pub async fn next(&mut self) -> io::Result<Vec<u8>> {
-        loop {
-            if frame_at(&self.buffer[..self.filled]).is_none() {
-                self.fill().await?;
-            }
-            let mut message = None;
-            self.take(1, &mut |payload| message = Some(payload.to_vec()))?;
-            match message {
-                Some(message) => return Ok(message),
-                None => self.flush().await?,
-            }
-        }
+        self.websocket.until(|message| Some(message.to_vec())).await
     }
 
-    async fn fill(&mut self) -> io::Result<()> {
-        if !self.output.is_empty() {
-            self.flush().await?;
+    /// Reads and discards one byte. The socket can read no message afterwards.
+    pub async fn sip(&mut self) -> io::Result<()> {
+        self.websocket.sip().await
+    }
+
+    fn new_id(&mut self) -> u64 {
+        self.next_id += 1;
+        self.next_id - 1
+    }
+
+    async fn send_packet(&mut self, kind: &[u8], id: Option<u64>, data: &str) -> io::Result<()> {
+        kind.clone_into(&mut self.head);
+        if self.namespace != "/" {
+            self.head.extend(self.namespace.as_bytes());
+            self.head.push(b',');
         }
-        if self.filled + self.fragments.len() >= MESSAGE_BYTES_MAX {
-            return Err(io::Error::other("a message from the server is too large"));
+        if let Some(id) = id {
+            write!(self.head, "{id}")?;
         }
-        if self.filled == self.buffer.len() {
-            self.buffer.resize(2 * self.buffer.len(), 0);
+        self.websocket.send(&[&self.head, data.as_bytes()]).await
+    }
+
+    /// Waits for the acknowledgement with an ID, or for any. Reads a positive one.
+    async fn response<T>(
+        &mut self,
+        id: Option<u64>,
+        mut heed: impl FnMut(&[u8]),
+        read: impl Fn(Packet<'_>) -> T,
+    ) -> io::Result<T> {
+        let response = |message: &[u8]| {
+            let packet = Packet::parse(message)?;
+            match packet.kind {
+                Kind::Ack if id.is_some() && packet.id != id => None,
+                Kind::Ack if packet.is_ok() => Some(Ok(read(packet))),
+                Kind::Ack => Some(Err(Rejection::Request(packet.text()).into())),
+                Kind::Disconnect => Some(Err(io::ErrorKind::ConnectionAborted.into())),
+                _ => {
+                    heed(message);
+                    None
+                }
+            }
+        };
+        self.websocket.until(response).await?
+    }
+
+    async fn skip_to(&mut self, prefix: &[u8]) -> io::Result<()> {
+        let found = |message: &[u8]| message.starts_with(prefix).then_some(());
+        self.websocket.until(found).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::frame::put_server_frame;
+
+    /// A server that sends a status and messages at once, whatever its client sends.
+    async fn scripted(status: &str, messages: &[&str]) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        let mut output = format!("HTTP/1.1 {status}\r\n\r\n").into_bytes();
+        for message in messages {
+            put_server_frame(&mut output, message.as_bytes());
         }
-        let count = self.stream.read(&mut self.buffer[self.filled..]).await?;
-        if count == 0 {
-            return Err(io::Error::new(
-                io::ErrorKind::UnexpectedEof,
-                "the server closed the connection",
-            ));
-        }
-        self.filled += count;
-        Ok(())
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(&output).await.unwrap();
+            drop(stream.read_to_end(&mut Vec::new()).await);
+        });
+        addr
+    }
+
+    fn code(error: &io::Error) -> Option<String> {
+        Rejection::of(error).map(Rejection::code)
+    }
+
+    #[tokio::test]
+    async fn a_rejected_handshake_has_its_status() {
+        let addr = scripted("429 Too Many Requests", &[]).await;
+        let error = LeanSocket::connect(addr).await.unwrap_err();
+        assert_eq!(code(&error).unwrap(), "429 Too Many Requests");
+    }
+
+    #[tokio::test]
+    async fn a_rejection_differs_from_a_disconnect_and_leaves_later_messages_unread() {
+        let script = [
+            "0{}",
+            r#"40{"sid":"s"}"#,
+            r#"42["of another namespace"]"#,
+            r#"44/a,{"message":"no","data":{"code":"forbidden"}}"#,
+            r#"40/b,{"sid":"t"}"#,
+            r#"42/b,["early"]"#,
+            "2",
+            r#"43/b,0[{"ok":false,"error":{"code":"overloaded"}}]"#,
+            r#"43/b,0[{"ok":true,"count":"of an earlier request"}]"#,
+            r#"43/b,1[{"ok":true,"count":3}]"#,
+            "41/b,",
+        ];
+        let addr = scripted("101 Switching Protocols", &script).await;
+        let mut socket = LeanSocket::connect(addr).await.unwrap();
+        let error = socket.enter("/a", "").await.unwrap_err();
+        assert_eq!(code(&error).unwrap(), "forbidden");
+        assert_eq!(socket.enter("/b", "").await.unwrap(), r#"{"sid":"t"}"#);
+
+        let mut events = Vec::new();
+        socket.emit(r#"["e"]"#).await.unwrap();
+        let response = socket.acknowledgement(|event| events.push(event.to_vec()));
+        assert_eq!(code(&response.await.unwrap_err()).unwrap(), "overloaded");
+        assert_eq!(events, [script[5].as_bytes()]);
+        assert_eq!(socket.query(r#"["e"]"#).await.unwrap()["count"], 3);
+        assert_eq!(code(&socket.ask(r#"["e"]"#).await.unwrap_err()), None);
     }
 }

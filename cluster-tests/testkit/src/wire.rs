@@ -350,10 +350,7 @@ impl Wire {
 }
 
 /// Opens a TCP connection with a small receive buffer.
-///
-/// # Errors
-/// When the server is unreachable.
-pub async fn narrow(addr: SocketAddr) -> std::io::Result<TcpStream> {
+async fn narrow(addr: SocketAddr) -> std::io::Result<TcpStream> {
     let socket = match addr {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,

@@ -12,9 +12,9 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::client::Client;
 use super::outcomes::Outcome;
 use super::setup::{MEMBERS, ROOM, Setup};
+use super::user::User;
 use super::{CONCURRENCY, RUN_WITHIN, TEXT_BYTES, require};
 use crate::options::number;
 use crate::report::{NO_REMARKS, Report};
@@ -99,11 +99,11 @@ async fn measure(setup: &Setup, count: usize, customers: usize) -> io::Result<Co
 }
 
 /// Connects a customer's clients, and publishes its events.
-async fn work(cell: &Cluster, customer: usize) -> Outcome<Vec<Client>> {
+async fn work(cell: &Cluster, customer: usize) -> Outcome<Vec<User>> {
     let publish = json!(["publish", ROOM, "text", "x".repeat(TEXT_BYTES)]);
     let mut clients = Vec::new();
     for user in 0..SESSIONS_PER_CUSTOMER {
-        let mut client = Client::new(customer, user);
+        let mut client = User::new(customer, user);
         client
             .connect(cell.addrs[(customer + user) % MEMBERS].client)
             .await?;

@@ -12,25 +12,23 @@
 //! actions per second of all ordinary customers), `PERIOD_S` (7 per phase). `LIMITS=off` disables
 //! the rate limits in `flood`.
 //!
-//! - `api`: a customer's requests to the API port.
 //! - `cells`: the writes and the state of a member, by the number of cells.
-//! - `client`: a customer's Socket.IO client.
 //! - `neighbours`: the failures and the latency that one customer causes for the others.
 //! - `noisy`: that customer's load.
 //! - `outcomes`: counts requests, failures and latencies.
 //! - `setup`: the configuration of a cell.
 //! - `split`: a split under traffic.
 //! - `traffic`: a customer's publisher and client during a split.
+//! - `user`: a customer's socket.
 
-mod api;
 pub(crate) mod cells;
-mod client;
 pub(crate) mod neighbours;
 mod noisy;
 mod outcomes;
 mod setup;
 pub(crate) mod split;
 mod traffic;
+mod user;
 
 use std::io;
 use std::time::Duration;

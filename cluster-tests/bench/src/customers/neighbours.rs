@@ -12,10 +12,10 @@ use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::client::Client;
 use super::noisy::{self, ABUSES, Abuse};
 use super::outcomes::{Outcome, Outcomes};
 use super::setup::{MEMBERS, ROOM, Setup};
+use super::user::User;
 use super::{CONCURRENCY, TEXT_BYTES, interval, period, require};
 use crate::options::{number, text};
 use crate::report::Report;
@@ -25,10 +25,9 @@ const SET_UP: &str = "set-up";
 /// The noisy customer's address in `flood`. The other clients use 127.0.0.1.
 const FLOOD_FROM: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// The settings that `LIMITS=off` disables.
-const RATE_LIMITS: [&str; 7] = [
+const RATE_LIMITS: [&str; 6] = [
     "--sessions-per-address",
     "--handshakes-per-address",
-    "--connects-per-connection",
     "--events-per-connection",
     "--bytes-per-connection",
     "--publishes-per-identity",
@@ -124,7 +123,7 @@ async fn measure(
 impl Neighbours {
     /// Runs one customer's client until its task is aborted.
     async fn run(self: Arc<Self>, customer: usize, turn: OwnedSemaphorePermit) {
-        let (mut client, mut node) = (Client::new(customer, 0), customer);
+        let (mut client, mut node) = (User::new(customer, 0), customer);
         self.connect(&mut client, node).await;
         drop(turn);
         let mut due = Instant::now() + self.interval.mul_f64(rand::random());
@@ -154,9 +153,9 @@ impl Neighbours {
         }
     }
 
-    async fn connect(&self, client: &mut Client, node: usize) {
+    async fn connect(&self, client: &mut User, node: usize) {
         let (phase, started) = (self.phase(), Instant::now());
-        let had_session = client.auth["pid"].is_string();
+        let had_session = client.inbox.session.is_recoverable();
         let recovered = client.connect(self.nodes[node % MEMBERS]).await;
         let is_new = recovered == Ok(false);
         let outcome = match is_new && had_session {
@@ -172,7 +171,7 @@ impl Neighbours {
         }
     }
 
-    async fn ask(&self, client: &mut Client, event: Value) {
+    async fn ask(&self, client: &mut User, event: Value) {
         let (phase, started) = (self.phase(), Instant::now());
         let outcome = client.ask(&event).await;
         let name = event[0].as_str().unwrap_or_default();

@@ -15,10 +15,10 @@ use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{Instant, sleep};
 
 use super::TEXT_BYTES;
-use super::api::Api;
-use super::client::Client;
-use super::outcomes::{Outcome, Outcomes};
+use super::outcomes::{Outcome, Outcomes, call};
 use super::setup::{NOISY, NOISY_TOKEN, ROOM, namespace_of};
+use super::user::User;
+use crate::load::api::Api;
 
 const CLIENTS: usize = 64;
 const API_CALLERS: usize = 12;
@@ -104,8 +104,8 @@ impl Load {
     async fn run_client(self: Arc<Self>, node: SocketAddr) {
         let mut watchers = VecDeque::new();
         loop {
-            let mut client = Client::new(NOISY, unique());
-            client.source = self.source;
+            let mut client = User::new(NOISY, unique());
+            client.connector.source = self.source;
             if let Err(code) = self.use_connection(&mut client, node).await {
                 self.outcomes.lock().fail("connection", &code);
             } else if self.abuse == Abuse::PresenceRooms {
@@ -116,7 +116,7 @@ impl Load {
         }
     }
 
-    async fn use_connection(&self, client: &mut Client, node: SocketAddr) -> Outcome {
+    async fn use_connection(&self, client: &mut User, node: SocketAddr) -> Outcome {
         match self.abuse {
             Abuse::Subscribers => {
                 client.auth["subscriber"] = json!(format!("s{}", unique()));
@@ -142,7 +142,7 @@ impl Load {
         Ok(())
     }
 
-    async fn send_window(&self, client: &mut Client) -> Outcome {
+    async fn send_window(&self, client: &mut User) -> Outcome {
         let count = match self.abuse {
             Abuse::LargeEvents => 1,
             Abuse::NewRooms => 4,
@@ -170,11 +170,11 @@ impl Load {
     }
 
     async fn run_caller(self: Arc<Self>, node: SocketAddr) {
-        let api = Api::new(node, NOISY_TOKEN);
+        let api = Api::new(node).with_token(NOISY_TOKEN);
         loop {
             let (path, body) = self.api_request();
             let started = Instant::now();
-            let outcome = api.call(&path, body.as_ref()).await;
+            let outcome = call(&api, &path, body.as_ref()).await;
             self.outcomes.lock().add("API", started, outcome);
             yield_now().await;
         }

@@ -1,19 +1,33 @@
 //! Counts successful requests with their latencies, and failed requests by their code.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 
 use roomcast_load::latencies::Latencies;
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
+use crate::load::api::Api;
+use crate::load::failure::code_of;
+
 const RESPONSE_WITHIN: Duration = Duration::from_secs(20);
+pub(super) const DISCONNECTED: &str = "disconnected";
 
 /// The error is the server's code, or a word for a failure that has no response.
 pub(super) type Outcome<T = ()> = Result<T, String>;
 
-/// Reads an acknowledgement, or the body of an HTTP response.
-pub(super) fn outcome_of(response: &Value) -> Outcome {
+/// Sends a POST with a body, or a GET. A batch fails if one of its publishes does.
+pub(super) async fn call(api: &Api, path: &str, body: Option<&Value>) -> Outcome {
+    let body = body.map(|body| body.to_string().into());
+    let response = in_time(api.call(path, body)).await?;
+    let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+    outcome_of(&response)?;
+    let mut batch = response["outcomes"].as_array().into_iter().flatten();
+    batch.try_for_each(outcome_of)
+}
+
+fn outcome_of(response: &Value) -> Outcome {
     if response["ok"] == true {
         return Ok(());
     }
@@ -23,9 +37,10 @@ pub(super) fn outcome_of(response: &Value) -> Outcome {
         .to_owned())
 }
 
-pub(super) async fn in_time<T>(request: impl Future<Output = Outcome<T>>) -> Outcome<T> {
-    let outcome = timeout(RESPONSE_WITHIN, request).await;
-    outcome.unwrap_or_else(|_| Err("no_response".to_owned()))
+pub(super) async fn in_time<T>(request: impl Future<Output = io::Result<T>>) -> Outcome<T> {
+    let result = timeout(RESPONSE_WITHIN, request).await;
+    let result = result.map_err(|_| "no_response")?;
+    result.map_err(|error| code_of(&error).unwrap_or_else(|| DISCONNECTED.to_owned()))
 }
 
 #[derive(Default)]

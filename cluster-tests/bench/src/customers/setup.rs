@@ -63,7 +63,7 @@ impl Setup {
 
     pub(super) async fn start(&self) -> io::Result<Cluster> {
         let cell = Cluster::start(&self.spec).await?;
-        // A new cluster raises its feature level and spreads its leaders.
+        // A new cluster spreads its leaders.
         sleep(WARM_UP).await;
         Ok(cell)
     }

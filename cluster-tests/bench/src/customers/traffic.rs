@@ -12,10 +12,10 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::TEXT_BYTES;
-use super::api::Api;
-use super::client::{Client, NUMBERED};
-use super::outcomes::{Outcome, Outcomes};
+use super::outcomes::{Outcome, Outcomes, call};
 use super::setup::{MEMBERS, OPERATOR_TOKEN, ROOM, namespace_of};
+use super::user::{NUMBERED, User};
+use crate::load::api::Api;
 
 /// An event is lost if it has not arrived this long after its publisher has stopped.
 const DELIVERED_WITHIN: Duration = Duration::from_secs(30);
@@ -83,7 +83,7 @@ impl Traffic {
     pub(super) fn route_to(&self, cell: &Cluster) {
         let nodes = cell.addrs.iter().map(|addrs| Node {
             client: addrs.client,
-            api: Api::new(addrs.api, OPERATOR_TOKEN),
+            api: Api::new(addrs.api).with_token(OPERATOR_TOKEN),
         });
         *self.route.lock() = nodes.map(Arc::new).collect();
     }
@@ -97,15 +97,15 @@ impl Traffic {
         Arc::clone(&self.route.lock()[index])
     }
 
-    pub(super) async fn connect(&self, customer: usize) -> Outcome<Client> {
-        let mut client = Client::new(customer, 0);
+    pub(super) async fn connect(&self, customer: usize) -> Outcome<User> {
+        let mut client = User::new(customer, 0);
         client.connect(self.node().client).await?;
         client.join().await?;
         Ok(client)
     }
 
     /// Runs one customer until [`Traffic::stop`], and adds its results to the tally.
-    pub(super) async fn run(self: Arc<Self>, customer: usize, mut client: Client) {
+    pub(super) async fn run(self: Arc<Self>, customer: usize, mut client: User) {
         let end = OnceLock::new();
         let publisher = async {
             let count = self.publish(customer).await;
@@ -113,7 +113,7 @@ impl Traffic {
             count
         };
         let (count, ()) = tokio::join!(publisher, self.receive(&mut client, &end));
-        self.tally.lock().compare(count, &client.received);
+        self.tally.lock().compare(count, &client.inbox.numbers);
     }
 
     /// Publishes numbers from 0, and returns how many were acknowledged.
@@ -126,7 +126,7 @@ impl Traffic {
                 "args": [number, "x".repeat(TEXT_BYTES)], "key": number.to_string(),
             });
             let started = Instant::now();
-            while let Err(code) = self.node().api.call("/v1/publish", Some(&body)).await {
+            while let Err(code) = call(&self.node().api, "/v1/publish", Some(&body)).await {
                 self.tally.lock().requests.fail("publish", &code);
                 if self.is_stopped.load(Ordering::Relaxed) {
                     self.tally.lock().stuck += 1;
@@ -142,10 +142,10 @@ impl Traffic {
     }
 
     /// Receives events until `end` has their number and a deadline, and one of them is reached.
-    async fn receive(&self, client: &mut Client, end: &OnceLock<(u64, Instant)>) {
-        let is_done = |client: &Client| {
+    async fn receive(&self, client: &mut User, end: &OnceLock<(u64, Instant)>) {
+        let is_done = |client: &User| {
             end.get().is_some_and(|(count, deadline)| {
-                let next = client.received.last().map_or(0, |last| last + 1);
+                let next = client.inbox.numbers.last().map_or(0, |last| last + 1);
                 next >= *count || Instant::now() >= *deadline
             })
         };
@@ -163,7 +163,7 @@ impl Traffic {
         }
     }
 
-    async fn resume(&self, client: &mut Client, away_since: Instant) -> Outcome {
+    async fn resume(&self, client: &mut User, away_since: Instant) -> Outcome {
         if !client.connect(self.node().client).await? {
             self.tally.lock().failed_resumes += 1;
             client.join().await?;

@@ -1,6 +1,8 @@
-//! The clients and other servers of the benchmarks. The generator itself is `roomcast_load`.
+//! The loads and the other servers of the benchmarks. Their Socket.IO client is in `roomcast_load`.
 //!
-//! - `api`: gRPC and HTTP publishers.
+//! - `api`: the client of the HTTP API.
+//! - `api_publishers`: gRPC and HTTP publishers.
+//! - `failure`: the name of a failure in a report.
 //! - `nats`: a NATS JetStream cluster and client.
 //! - `paced`: a single paced publisher.
 //! - `peers`: other Socket.IO servers.
@@ -11,6 +13,8 @@
 //! - `users`: the users of the reference deployment.
 
 pub(crate) mod api;
+pub(crate) mod api_publishers;
+pub(crate) mod failure;
 pub(crate) mod nats;
 pub(crate) mod paced;
 pub(crate) mod peers;

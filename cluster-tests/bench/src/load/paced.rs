@@ -3,7 +3,7 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use roomcast_load::packet::Packets;
+use roomcast_load::packet::{NumberedEvents, Packet};
 use roomcast_load::schedule::Schedule;
 use roomcast_load::socket::LeanSocket;
 use roomcast_load::tally::{Permit, Tally};
@@ -29,7 +29,7 @@ pub(crate) enum Pace {
 #[derive(Debug)]
 pub(crate) struct PacedPublisher {
     socket: LeanSocket,
-    packets: Packets,
+    events: NumberedEvents,
     /// Each event goes to one of these rooms, at random.
     rooms: Vec<String>,
     body: String,
@@ -65,7 +65,7 @@ impl PacedPublisher {
     pub(crate) fn to_rooms(socket: LeanSocket, rooms: Vec<String>) -> Self {
         let body = "x".repeat(BODY_BYTES);
         Self {
-            packets: Packets::new(socket.namespace(), EVENT),
+            events: NumberedEvents::new(socket.namespace(), EVENT),
             socket,
             rooms,
             body,
@@ -135,15 +135,17 @@ impl PacedPublisher {
         tally.sent(seq, room, Instant::now(), place);
         // In a benchmark, a rejected publish counts as lost too.
         tally.acknowledged(seq, None);
-        let text = self.packets.publish(seq, &self.rooms[room], &self.body);
+        let text = self.events.publish(seq, &self.rooms[room], &self.body);
         self.socket.send(text.as_bytes()).await
     }
 
     async fn read(&mut self) -> io::Result<()> {
-        let (acked, refused) = (&mut self.acked, &mut self.refused);
-        self.socket
-            .read(|payload| note(acked, refused, payload))
-            .await
+        let count = |message: &[u8]| match Packet::acknowledgement(message) {
+            Some((_, packet)) if packet.is_ok() => self.acked += 1,
+            Some(_) => self.refused += 1,
+            None => {}
+        };
+        self.socket.read(count).await
     }
 
     /// Waits for the acknowledgements of the publishes in flight.
@@ -156,20 +158,5 @@ impl PacedPublisher {
             }
         }
         Ok(())
-    }
-}
-
-/// Acknowledgements look like `43<id>[{"ok":true,...}]`.
-fn note(acked: &mut u64, refused: &mut u64, payload: &[u8]) {
-    if !payload.starts_with(b"43") {
-        return;
-    }
-    match payload
-        .windows(9)
-        .take(64)
-        .any(|bytes| bytes == b"\"ok\":true")
-    {
-        true => *acked += 1,
-        false => *refused += 1,
     }
 }

@@ -128,7 +128,6 @@ struct Spread {
 pub(crate) struct Publisher {
     socket: LeanSocket,
     body: String,
-    seq: u64,
     spread: Spread,
 }
 
@@ -145,7 +144,6 @@ impl Publisher {
         Self {
             socket,
             body: "x".repeat(bytes),
-            seq: 0,
             spread: Spread {
                 next: 0,
                 step: 1,
@@ -178,56 +176,19 @@ impl Publisher {
 
 impl Publishing for Publisher {
     async fn publish(&mut self) -> io::Result<()> {
-        let seq = self.seq;
-        self.seq += 1;
         let room = self.room();
-        let text = self.socket.packet(
-            "42",
-            format_args!("{seq}[\"publish\",\"{room}\",\"m\",\"{}\"]", self.body),
-        );
-        ask(&mut self.socket, &text).await
+        let event = format!(r#"["publish","{room}","m","{}"]"#, self.body);
+        self.socket.ask(&event).await
     }
 }
 
 /// A socket that sends requests with a small acknowledgement: it asks for zero members of an empty
 /// room.
 #[derive(Debug)]
-pub(crate) struct Requester {
-    socket: LeanSocket,
-    seq: u64,
-}
-
-impl Requester {
-    /// Wraps a connected socket.
-    #[must_use]
-    pub(crate) fn new(socket: LeanSocket) -> Self {
-        Self { socket, seq: 1 }
-    }
-}
+pub(crate) struct Requester(pub(crate) LeanSocket);
 
 impl Publishing for Requester {
     async fn publish(&mut self) -> io::Result<()> {
-        let seq = self.seq;
-        self.seq += 1;
-        let text = format!("42{seq}[\"members\",\"nobody\",{{\"limit\":0}}]");
-        ask(&mut self.socket, &text).await
+        self.0.ask(r#"["members","nobody",{"limit":0}]"#).await
     }
-}
-
-/// Sends an event, and waits for a successful acknowledgement.
-async fn ask(socket: &mut LeanSocket, event: &str) -> io::Result<()> {
-    socket.send(event.as_bytes()).await?;
-    let (mut acked, mut refused) = (false, None);
-    while !acked {
-        let heed = |payload: &[u8]| {
-            if payload.starts_with(b"43") {
-                acked = true;
-                if !payload.windows(9).any(|bytes| bytes == b"\"ok\":true") {
-                    refused = Some(String::from_utf8_lossy(payload).into_owned());
-                }
-            }
-        };
-        socket.read(heed).await?;
-    }
-    refused.map_or(Ok(()), |answer| Err(io::Error::other(answer)))
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use roomcast_cluster_tests::http::{self, Answer};
-use roomcast_load::packet::Packets;
+use roomcast_load::connector::Connector;
+use roomcast_load::packet::{NumberedEvents, field};
 use roomcast_load::socket::LeanSocket;
 use roomcast_load::tally::{Member, Tally};
-use roomcast_testkit::wire::narrow;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -26,6 +26,8 @@ const CONNECTING: usize = 64;
 /// events that arrive before its connection handler has run.
 const JOINED_WITHIN: Duration = Duration::from_secs(1);
 const JOINS_MAX: usize = 10;
+/// The receive buffer of a narrow socket. The kernel doubles this size.
+const NARROW_BYTES: u32 = 4 * 1024;
 /// One in this many sockets measures the delivery latency.
 const SAMPLED: usize = 50;
 
@@ -74,24 +76,20 @@ pub(crate) async fn connect_to_rooms(
         if let Some(users) = users {
             return Ok((number, sign_in(users, node(number), mode, room).await?));
         }
+        let (mut connector, mut auth) = (Connector::default(), String::new());
+        match mode {
+            ConnectMode::WebSocket | ConnectMode::Polling => {}
+            ConnectMode::Narrow => connector.receive_buffer_bytes = Some(NARROW_BYTES),
+            ConnectMode::WithMeta => auth = r#"{"meta":true}"#.to_owned(),
+            ConnectMode::NamingRoom => auth = format!(r#"{{"roomcast:join":"{room}"}}"#),
+        }
         let mut socket = match mode {
-            ConnectMode::NamingRoom => {
-                let auth = format!(r#"{{"roomcast:join":"{room}"}}"#);
-                return Ok((
-                    number,
-                    LeanSocket::connect_with(node(number), &auth).await?.0,
-                ));
-            }
-            ConnectMode::WebSocket => LeanSocket::connect(node(number)).await?,
-            ConnectMode::WithMeta => {
-                LeanSocket::connect_with(node(number), r#"{"meta":true}"#)
-                    .await?
-                    .0
-            }
-            ConnectMode::Narrow => LeanSocket::connect_over(narrow(node(number)).await?).await?,
             ConnectMode::Polling => connect_by_polling(node(number), node(number + 1)).await?,
+            _ => (LeanSocket::open(&connector, node(number), "/", &auth).await?).0,
         };
-        join(&mut socket, room).await?;
+        if mode != ConnectMode::NamingRoom {
+            join(&mut socket, room).await?;
+        }
         io::Result::Ok((number, socket))
     });
     let mut sockets: Vec<_> = stream::iter(attempts)
@@ -112,10 +110,11 @@ async fn sign_in(
     let mut auth = users.next_auth();
     if mode == ConnectMode::NamingRoom {
         auth["roomcast:join"] = room.into();
-        return Ok(users.connect_with(node, &auth).await?.0);
     }
-    let (mut socket, _) = users.connect_with(node, &auth).await?;
-    socket.join(room).await?;
+    let (mut socket, _) = users.connect_with(node, &auth.to_string()).await?;
+    if mode != ConnectMode::NamingRoom {
+        socket.join(room).await?;
+    }
     Ok(socket)
 }
 
@@ -130,19 +129,22 @@ async fn connect_by_polling(first: SocketAddr, second: SocketAddr) -> io::Result
         other => Err(io::Error::other(format!("{other:?}"))),
     };
     let opened = body(http::get(first, POLLING).await)?;
-    let sid = opened.split('"').nth(3).unwrap_or_default();
+    let sid = field(&opened, "sid").unwrap_or_default();
     let session = format!("{POLLING}&sid={sid}");
     body(http::post(second, &session, "40").await)?;
     let connected = body(http::get(second, &format!("{session}&t=first")).await)?;
     if !connected.starts_with("40{") {
         return Err(io::Error::other(connected));
     }
-    LeanSocket::upgrade_from_polling(second, sid).await
+    LeanSocket::upgrade(second, sid).await
 }
 
 async fn join(socket: &mut LeanSocket, room: &str) -> io::Result<()> {
+    let join = format!(r#"["join","{room}"]"#);
     for _ in 0..JOINS_MAX {
-        if let Ok(joined) = timeout(JOINED_WITHIN, socket.join(room)).await {
+        socket.emit(&join).await?;
+        // A slow server acknowledges an earlier attempt.
+        if let Ok(joined) = timeout(JOINED_WITHIN, socket.acknowledgement(|_| ())).await {
             return joined;
         }
     }
@@ -153,12 +155,15 @@ async fn join(socket: &mut LeanSocket, room: &str) -> io::Result<()> {
 #[must_use]
 pub(crate) fn listen(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
     let namespace = sockets.first().map_or("/", LeanSocket::namespace);
-    let (mut listeners, packets) = (JoinSet::new(), Arc::new(Packets::new(namespace, EVENT)));
+    let (mut listeners, events) = (
+        JoinSet::new(),
+        Arc::new(NumberedEvents::new(namespace, EVENT)),
+    );
     for (number, socket) in sockets.into_iter().enumerate() {
         let member = Member::new(number, tally.rooms, number % SAMPLED == 0);
         listeners.spawn(receive(
             socket,
-            Arc::clone(&packets),
+            Arc::clone(&events),
             Arc::clone(tally),
             member,
         ));
@@ -184,13 +189,13 @@ pub(crate) fn sip(sockets: Vec<LeanSocket>, tally: &Arc<Tally>) -> JoinSet<()> {
 
 async fn receive(
     mut socket: LeanSocket,
-    packets: Arc<Packets>,
+    events: Arc<NumberedEvents>,
     tally: Arc<Tally>,
     mut member: Member,
 ) {
     let mut heed = |message: &[u8]| {
         // There is one publisher, so its numbers give the order on any server.
-        if let Some(seq) = packets.delivery(message) {
+        if let Some(seq) = events.delivery(message) {
             tally.received(&mut member, seq, Some(seq.into()));
         }
     };

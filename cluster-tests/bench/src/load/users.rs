@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
-use roomcast_cluster_tests::credentials::Credentials;
 use roomcast_cluster_tests::reference::{Reference, namespace};
+use roomcast_load::connector::Connector;
 use roomcast_load::socket::LeanSocket;
 use serde_json::{Value, json};
 
@@ -39,7 +39,7 @@ pub(crate) fn reference_spec(reference: &Reference) -> ClusterSpec {
 /// connect.
 pub(crate) struct Users {
     pub(crate) namespace: String,
-    credentials: Arc<Credentials>,
+    connector: Connector,
     tokens: Vec<String>,
     turn: AtomicUsize,
 }
@@ -52,7 +52,10 @@ impl Users {
         };
         Arc::new(Self {
             namespace: namespace(org),
-            credentials: Arc::clone(reference.credentials()),
+            connector: Connector {
+                tls: Some(Arc::clone(&reference.credentials().tls)),
+                ..Connector::default()
+            },
             tokens: (0..count).map(token).collect(),
             turn: AtomicUsize::new(0),
         })
@@ -60,7 +63,10 @@ impl Users {
 
     /// Connects the next user in turn.
     pub(crate) async fn connect(&self, addr: SocketAddr) -> io::Result<LeanSocket> {
-        Ok(self.connect_with(addr, &self.next_auth()).await?.0)
+        Ok(self
+            .connect_with(addr, &self.next_auth().to_string())
+            .await?
+            .0)
     }
 
     /// The CONNECT payload of the next user in turn.
@@ -73,9 +79,8 @@ impl Users {
     pub(crate) async fn connect_with(
         &self,
         addr: SocketAddr,
-        auth: &Value,
+        auth: &str,
     ) -> io::Result<(LeanSocket, String)> {
-        let stream = self.credentials.connect(addr).await?;
-        LeanSocket::connect_over_tls(stream, &self.namespace, &auth.to_string()).await
+        LeanSocket::open(&self.connector, addr, &self.namespace, auth).await
     }
 }

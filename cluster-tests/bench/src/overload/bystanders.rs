@@ -13,6 +13,7 @@ use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::ledger::Ledger;
 use roomcast_cluster_tests::reference::{NODES, Reference, namespace};
 use roomcast_load::latencies::Latencies;
+use roomcast_load::packet::{Kind, Packet};
 use roomcast_load::socket::LeanSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -134,28 +135,24 @@ impl Client {
 
     /// Sends the next publish or handles the next message.
     async fn step(&mut self, socket: &mut LeanSocket) -> io::Result<()> {
-        let (namespace, number) = (&self.users.namespace, self.next);
+        let number = self.next;
         let message = tokio::select! {
             message = socket.next() => message?,
             () = sleep_until(self.start + INTERVAL * number), if self.publishes => {
                 self.next += self.stride;
-                let publish = format!(r#"42{namespace},{number}["publish","chat:quiet","m",1]"#);
-                return socket.send(publish.as_bytes()).await;
+                return socket.emit_as(number.into(), r#"["publish","chat:quiet","m",1]"#).await;
             }
         };
-        if message.starts_with(b"41") {
+        if Packet::parse(&message).is_some_and(|packet| packet.kind == Kind::Disconnect) {
             return Err(io::ErrorKind::ConnectionAborted.into());
         }
-        if let Some(number) = acknowledged(&String::from_utf8_lossy(&message)) {
+        if let Some((id, packet)) = Packet::acknowledgement(&message)
+            && packet.is_ok()
+        {
+            let number = u32::try_from(id).map_err(io::Error::other)?;
             let latency = (self.start + INTERVAL * number).elapsed();
             self.record.lock().latencies.insert(number, latency);
         }
         Ok(())
     }
-}
-
-/// The ID of a successful acknowledgement, such as `43/n1,7[{"ok":true}]`.
-fn acknowledged(message: &str) -> Option<u32> {
-    let (_, rest) = message.strip_prefix("43")?.split_once(',')?;
-    rest.split_once(r#"[{"ok":true"#)?.0.parse().ok()
 }

@@ -11,6 +11,7 @@
 //! connection per request, the kernel alone needs more to accept, read, respond and close.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,16 +19,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use roomcast_cluster_tests::cluster::{Cluster, NodeAddrs};
-use roomcast_cluster_tests::credentials::{Credentials, Endpoint};
+use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_cluster_tests::credentials::Endpoint;
 use roomcast_cluster_tests::http;
+use roomcast_load::rejection::Rejection;
 use roomcast_load::socket::LeanSocket;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use super::nodes::MEMBERS;
-use crate::load::api::HttpConnection;
+use crate::load::api::Api;
+use crate::load::failure::code_of;
 use crate::load::session::{SavedSession, read_events};
 use crate::load::users::Users;
 
@@ -81,15 +84,14 @@ pub(super) struct Outcome {
 
 pub(super) struct Workload {
     kind: Kind,
-    node: NodeAddrs,
+    client_addr: SocketAddr,
+    api: Api,
     users: Arc<Users>,
-    credentials: Arc<Credentials>,
     timeout: Duration,
     batch: Bytes,
-    /// The names of all rooms, as a JSON array.
-    rooms: String,
+    /// The event that joins all rooms.
+    join: String,
     sessions: Vec<SavedSession>,
-    idle: Mutex<Vec<HttpConnection>>,
     emitters: Mutex<Vec<LeanSocket>>,
     started: AtomicUsize,
 }
@@ -115,14 +117,13 @@ impl Workload {
         let emitters = stream::iter(emitters).buffered(64).try_collect().await?;
         let workload = Self {
             kind,
-            node,
+            client_addr: node.client,
+            api: Api::new(cluster.api(target)),
             users: Arc::clone(users),
-            credentials: cluster.credentials.clone().expect("the cluster has TLS"),
             timeout,
             batch: batch(&users.namespace, (0..ROOMS).map(room), EVENT_BYTES).into(),
-            rooms: json!((0..ROOMS).map(room).collect::<Vec<_>>()).to_string(),
+            join: json!(["join", Vec::from_iter((0..ROOMS).map(room))]).to_string(),
             sessions: stream::iter(sessions).buffered(64).try_collect().await?,
-            idle: Mutex::default(),
             emitters: Mutex::new(emitters),
             started: AtomicUsize::new(0),
         };
@@ -158,7 +159,8 @@ impl Workload {
     pub(super) async fn request(&self) -> Outcome {
         let (start, mut part) = (Instant::now(), 0.0);
         let error = match timeout(self.deadline(), self.attempt(&mut part)).await {
-            Ok(result) => result.err().as_ref().map(code_of),
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(code_of(&error).unwrap_or_else(|| "closed".to_owned())),
             Err(_) => Some("too late".to_owned()),
         };
         Outcome {
@@ -172,15 +174,15 @@ impl Workload {
     async fn attempt(&self, part: &mut f64) -> io::Result<()> {
         let (number, addr) = (
             self.started.fetch_add(1, Ordering::Relaxed),
-            self.node.client,
+            self.client_addr,
         );
         match self.kind {
             Kind::Publishes => self.publish(part).await,
             Kind::Emits => self.emit(part).await,
             Kind::Connects => {
                 let mut socket = self.users.connect(addr).await?;
-                socket.join_json(&self.rooms).await?;
-                socket.send(socket.packet("41", "").as_bytes()).await
+                socket.ask(&self.join).await?;
+                socket.disconnect().await
             }
             // A resume without an offset replays the same events each time.
             Kind::Resumes => self.sessions[number % SESSIONS]
@@ -190,7 +192,7 @@ impl Workload {
             Kind::History => {
                 let (namespace, room) = (&self.users.namespace, room(number));
                 let path = format!("/v1/history?namespace={namespace}&room={room}");
-                let page = self.call(&path, None).await?;
+                let page = self.api.call(&path, None).await?;
                 let is_whole = page.len() > STORED_BATCHES as usize * EVENT_BYTES;
                 is_whole
                     .then_some(())
@@ -202,20 +204,20 @@ impl Workload {
                 sleep(STALL).await;
                 let events = u64::from(FEED_BATCHES) * FEED_BATCH_EVENTS as u64;
                 read_events(&mut socket, events).await?;
-                socket.send(socket.packet("41", "").as_bytes()).await
+                socket.disconnect().await
             }
         }
     }
 
     /// Publishes the batch, and sets `part` to the accepted part.
     async fn publish(&self, part: &mut f64) -> io::Result<()> {
-        let body = self.call(PUBLISH, Some(self.batch.clone())).await?;
+        let body = self.api.call(PUBLISH, Some(self.batch.clone())).await?;
         let body = std::str::from_utf8(&body).map_err(io::Error::other)?;
         let accepted = body.matches("\"offset\":\"").count();
         *part = accepted as f64 / ROOMS as f64;
         (accepted == ROOMS)
             .then_some(())
-            .ok_or_else(|| io::Error::other(body))
+            .ok_or_else(|| Rejection::Request(body.to_owned()).into())
     }
 
     /// Like [`Self::publish`], on an idle socket or on a new one.
@@ -223,40 +225,22 @@ impl Workload {
         let idle = self.emitters.lock().pop();
         let mut socket = match idle {
             Some(socket) => socket,
-            None => self.users.connect(self.node.client).await?,
+            None => self.users.connect(self.client_addr).await?,
         };
-        let (payload, mut result, mut pending) = ("x".repeat(EVENT_BYTES), Ok(()), ROOMS);
+        let (payload, mut result) = ("x".repeat(EVENT_BYTES), Ok(()));
         for number in 0..ROOMS {
-            let publish = socket.packet(
-                "42",
-                format_args!(r#"{number}["publish","chat:{number}","m","{payload}"]"#),
-            );
-            socket.send(publish.as_bytes()).await?;
+            let publish = format!(r#"["publish","chat:{number}","m","{payload}"]"#);
+            socket.emit_as(number as u64, &publish).await?;
         }
-        while pending > 0 {
-            let message = socket.next().await?;
-            if let Some(ack) = String::from_utf8_lossy(&message).strip_prefix("43") {
-                pending -= 1;
-                match ack.contains(r#""ok":true"#) {
-                    true => *part += 1.0 / ROOMS as f64,
-                    false => result = Err(io::Error::other(ack)),
-                }
+        for _ in 0..ROOMS {
+            match socket.acknowledgement(|_| ()).await {
+                Ok(()) => *part += 1.0 / ROOMS as f64,
+                Err(error) if Rejection::of(&error).is_some() => result = Err(error),
+                Err(error) => return Err(error),
             }
         }
         self.emitters.lock().push(socket);
         result
-    }
-
-    /// Sends an API request on an idle connection, or on a new one.
-    async fn call(&self, path: &str, body: Option<Bytes>) -> io::Result<Bytes> {
-        let idle = std::iter::from_fn(|| self.idle.lock().pop()).find(HttpConnection::is_open);
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => HttpConnection::open_with(self.node.api, &self.credentials).await?,
-        };
-        let response = connection.send(path, body).await;
-        self.idle.lock().push(connection);
-        response
     }
 }
 
@@ -287,30 +271,4 @@ async fn feed_readers(api: Endpoint, namespace: String) {
         // A failed publish shows as readers that finish late.
         while publishes.try_join_next().is_some() {}
     }
-}
-
-/// The server's error code, the status of a rejected handshake, or the connection's failure.
-fn code_of(error: &io::Error) -> String {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    let is_http = error
-        .get_ref()
-        .is_some_and(|inner| inner.is::<hyper::Error>());
-    let closed = [
-        BrokenPipe,
-        ConnectionAborted,
-        ConnectionReset,
-        UnexpectedEof,
-    ];
-    if is_http || closed.contains(&error.kind()) {
-        return "closed".to_owned();
-    }
-    let text = error.to_string();
-    let code = match text.split_once("\"code\":\"") {
-        Some((_, rest)) => rest.split('"').next(),
-        None => text
-            .trim_start_matches("HTTP/1.1 ")
-            .split(['\r', '('])
-            .next(),
-    };
-    code.unwrap_or_default().trim().chars().take(40).collect()
 }

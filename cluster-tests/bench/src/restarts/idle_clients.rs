@@ -7,7 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::{StreamExt, stream};
+use roomcast_load::rejection::Rejection;
+use roomcast_load::session::Session;
 use roomcast_load::socket::LeanSocket;
+use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::load::retry::Retry;
@@ -39,19 +42,21 @@ impl IdleClients {
         let connects = (0..count).map(|number| {
             let at = number % nodes.len();
             async move {
-                let (mut socket, answer) = LeanSocket::connect_with(nodes[at], "{}").await?;
+                let (mut socket, payload) = LeanSocket::connect_with(nodes[at], "{}").await?;
                 socket.join(&format!("room-{}", number % 100)).await?;
-                io::Result::Ok((at, socket, member(&answer, "pid")))
+                io::Result::Ok((at, socket, payload))
             }
         });
         let mut connects = stream::iter(connects).buffer_unordered(CONNECTING);
         let (returns, mut tasks) = (Arc::<Reconnects>::default(), JoinSet::new());
         while let Some(connected) = connects.next().await {
-            let (at, socket, pid) = connected?;
+            let (at, socket, payload) = connected?;
+            let mut session = Session::default();
+            session.connected(&payload);
             let client = Client {
                 nodes: nodes.to_vec(),
                 at,
-                pid,
+                session,
                 returns: Arc::clone(&returns),
             };
             tasks.spawn(client.live(socket));
@@ -67,7 +72,7 @@ impl IdleClients {
 struct Client {
     nodes: Vec<SocketAddr>,
     at: usize,
-    pid: String,
+    session: Session,
     returns: Arc<Reconnects>,
 }
 
@@ -87,20 +92,18 @@ impl Client {
             Retry::Backoff.wait_before(attempt).await;
             attempt += 1;
             self.at = (self.at + 1) % self.nodes.len();
-            let auth = format!(r#"{{"pid":"{}"}}"#, self.pid);
-            match LeanSocket::connect_with(self.nodes[self.at], &auth).await {
-                Ok((socket, answer)) => {
-                    let pid = member(&answer, "pid");
-                    if pid != self.pid {
+            match LeanSocket::connect_with(self.nodes[self.at], &self.session.auth(json!({}))).await
+            {
+                Ok((socket, payload)) => {
+                    if !self.session.connected(&payload) {
                         self.returns.unrecovered.fetch_add(1, Ordering::Relaxed);
-                        self.pid = pid;
                     }
                     return socket;
                 }
                 Err(error) => {
-                    let is_told = ["HTTP/1.1 429", "HTTP/1.1 503"]
-                        .iter()
-                        .any(|it| error.to_string().starts_with(it));
+                    let code = Rejection::of(&error).map(Rejection::code);
+                    let is_told =
+                        code.is_some_and(|it| it.starts_with("429") || it.starts_with("503"));
                     let count = match is_told {
                         true => &self.returns.told_to_wait,
                         false => &self.returns.failed,
@@ -110,9 +113,4 @@ impl Client {
             }
         }
     }
-}
-
-fn member(answer: &str, name: &str) -> String {
-    let answer: serde_json::Value = serde_json::from_str(answer).unwrap_or_default();
-    answer[name].as_str().unwrap_or_default().to_owned()
 }

@@ -7,8 +7,8 @@ use roomcast_cluster_tests::alerts::critical;
 use roomcast_cluster_tests::reference::NODES;
 use tokio::time::{sleep, timeout};
 
+use super::client::Http;
 use super::site::{Check, Site};
-use crate::lean::Http;
 
 /// Each sample makes every node render its metrics, which counts toward the cost of the load.
 const SAMPLE_EVERY: Duration = Duration::from_secs(2);

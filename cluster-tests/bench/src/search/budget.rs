@@ -4,11 +4,11 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
+use super::client::Transport;
 use super::operations::{Operation, Reach};
 use super::plan::{Entry, Followed, Plan};
 use super::shapes::Shape;
 use super::sizes::Dimension as D;
-use crate::lean::Transport;
 
 /// The bytes of one step, in and out. They exceed the largest memory limit.
 const BYTES_MAX: u64 = 800_000_000;

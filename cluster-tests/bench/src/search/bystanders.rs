@@ -13,15 +13,16 @@ use std::time::Duration;
 use futures_util::future::join;
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::reference::{self, NODES};
+use roomcast_load::packet::field;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::client::{Dialer, Http, Payload, Route, Socket, Transport};
 use super::ledger::Published;
 use super::nodes::name_of;
 use super::scene;
 use super::shapes::Shape;
 use super::site::{Check, Site, TOKEN_LIFETIME};
-use crate::lean::{Dialer, Http, Payload, Route, Socket, Transport, field};
 
 /// A handshake may wait for five seconds and then be rejected, so this allows for a second one.
 const LOGIN_WITHIN: Duration = Duration::from_secs(10);

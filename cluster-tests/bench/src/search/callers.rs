@@ -10,17 +10,18 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::offset::Offset;
 use roomcast_cluster_tests::reference::{GATEWAY, NODES};
+use roomcast_load::packet::field;
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
+use super::client::{Dialer, Http, Payload, Route, START_BYTES, Socket, Transport};
 use super::operations::{Action, Request};
 use super::plan::Entry;
 use super::scene::{Scene, Turn, is_among, namespace};
 use super::site::{Site, TOKEN_LIFETIME};
 use super::sizes::Dimension as D;
-use crate::lean::{Dialer, Http, Payload, Route, START_BYTES, Socket, Transport, field};
 
 /// A client tries this often to connect, like a library that reconnects.
 const CONNECT_ATTEMPTS: u32 = 3;

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use roomcast_cluster_tests::offset::Offset;
+use roomcast_load::packet::field;
 use tokio::time::sleep;
 
+use super::client::{Http, Payload, START_BYTES};
 use super::site::{Check, Site};
-use crate::lean::{Http, Payload, START_BYTES, field};
 
 /// The size of the sample, and the number of the newest events that are kept in addition.
 const SAMPLED_MAX: usize = 40;

@@ -13,6 +13,7 @@
 //! - `budget`: shrinks a plan to what one machine can generate.
 //! - `bystanders`: the users that the load must not affect.
 //! - `callers`: the clients and API callers of the load.
+//! - `client`: their connections, which can be slow or stall.
 //! - `clock`: deadlines that tolerate a busy machine.
 //! - `cost`: the check of the CPU time.
 //! - `driver`: performs the phases of a plan.
@@ -31,6 +32,7 @@ mod alerts;
 mod budget;
 mod bystanders;
 mod callers;
+mod client;
 mod clock;
 mod cost;
 mod driver;

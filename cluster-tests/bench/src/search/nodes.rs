@@ -14,10 +14,10 @@ use roomcast_cluster_tests::procfs::peak_resident_bytes;
 use roomcast_cluster_tests::reference::{Additions, GATEWAY, NODES, Reference};
 use tokio::time::{sleep, timeout};
 
+use super::client::Http;
 use super::clock::Clock;
 use super::plan::{Entry, Plan};
 use super::site::{Check, Site};
-use crate::lean::Http;
 use crate::options::is_on;
 use crate::overload::cgroups::Cgroups;
 

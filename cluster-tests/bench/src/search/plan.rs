@@ -12,10 +12,10 @@ use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::reference::GATEWAY;
 
 use super::budget;
+use super::client::{Pace, Slowness, Transport};
 use super::operations::{self, Operation, clients};
 use super::shapes::{SHAPES, Shape};
 use super::sizes::{DIMENSIONS, Dimension as D, Sizes, log_uniform};
-use crate::lean::{Pace, Slowness, Transport};
 
 /// This seed performs every operation with small sizes, which tests the generators.
 pub(super) const TOUR: u64 = 0;

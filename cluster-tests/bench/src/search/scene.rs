@@ -11,10 +11,10 @@ use std::sync::Arc;
 use roomcast_cluster_tests::reference;
 use serde_json::{Value, json};
 
+use super::client::Payload;
 use super::plan::{Plan, Step, Times};
 use super::shapes::DEPTH;
 use super::sizes::Dimension as D;
-use crate::lean::Payload;
 
 /// Payloads take no part of the state, so larger ones would only delay its filling.
 const FILLING_BYTES_MAX: u64 = 200;

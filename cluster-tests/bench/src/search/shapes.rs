@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use crate::lean::Payload;
+use super::client::Payload;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Shape {

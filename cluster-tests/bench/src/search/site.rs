@@ -12,9 +12,9 @@ use roomcast_cluster_tests::alerts::AlertJudge;
 use roomcast_cluster_tests::procfs::cpu_times;
 use roomcast_cluster_tests::reference::{NODES, Reference};
 
+use super::client::Dialer;
 use super::clock::Clock;
 use super::ledger::Ledger;
-use crate::lean::Dialer;
 
 /// Longer than any run.
 pub(super) const TOKEN_LIFETIME: Duration = Duration::from_secs(3_600);

@@ -6,7 +6,7 @@ use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_load::socket::LeanSocket;
 
 use super::Settings;
-use crate::load::api::{GrpcPublisher, HttpPublisher};
+use crate::load::api_publishers::{GrpcPublisher, HttpPublisher};
 use crate::load::publishers::{Publisher, Publishing, Rate, measure};
 use crate::report::Report;
 use crate::{Meter, WARM_UP, spec_of};
@@ -35,7 +35,7 @@ pub(super) async fn publishes(settings: &Settings, report: &mut Report) -> io::R
             .await?;
             let mut clients = Vec::new();
             for number in 0..count {
-                clients.push(HttpPublisher::connect(cluster.addrs[number % nodes].api).await?);
+                clients.push(HttpPublisher::new(cluster.addrs[number % nodes].api));
             }
             run(settings, &cluster, report, ("HTTP", count, 1), clients).await?;
             for batch in [1, BATCH] {

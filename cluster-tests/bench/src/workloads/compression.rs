@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use roomcast_cluster_tests::cluster::Cluster;
+use roomcast_load::connector::Connector;
 use roomcast_load::socket::LeanSocket;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -58,8 +59,12 @@ async fn measure(
         members: Vec::new(),
         random: StdRng::seed_from_u64(1),
     };
+    let browser = Connector {
+        offers_compression: true,
+        ..Connector::default()
+    };
     for _ in 0..count {
-        let mut member = LeanSocket::connect_offering_compression(server.clients[0]).await?;
+        let (mut member, _) = LeanSocket::open(&browser, server.clients[0], "/", "").await?;
         member.join(ROOM).await?;
         room.members.push(member);
     }
@@ -99,9 +104,8 @@ impl Room {
     /// Publishes one event and returns the bytes that the members received. They inflate nothing.
     async fn publish(&mut self) -> io::Result<usize> {
         let records: Value = (0..RECORDS).map(|_| record(&mut self.random)).collect();
-        let packet = format!(r#"421["publish","{ROOM}","orders",{records}]"#);
-        self.publisher.send(packet.as_bytes()).await?;
-        self.publisher.next().await?;
+        let event = format!(r#"["publish","{ROOM}","orders",{records}]"#);
+        self.publisher.ask(&event).await?;
         let mut bytes = 0;
         for member in &mut self.members {
             bytes += member.next().await?.len();

@@ -17,7 +17,7 @@ pub(super) async fn echo(
 ) -> io::Result<()> {
     for count in [1, 64] {
         let sockets = connect(&server.clients, ConnectMode::WebSocket, count, "askers").await?;
-        let askers = sockets.into_iter().map(Requester::new).collect();
+        let askers = sockets.into_iter().map(Requester).collect();
         let meter = server.meter();
         let rate = measure(askers, WARM_UP, settings.period).await?;
         let figures = [

@@ -1,5 +1,5 @@
 //! Runs many sessions over ten gateways through a killed gateway and a killed leader, and checks
-//! that every session keeps its ID and receives every event once and in order.
+//! that every session is recovered and receives every event once and in order.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,8 +9,10 @@ use std::time::{Duration, Instant};
 
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http;
+use roomcast_load::packet::{Kind, Packet};
+use roomcast_load::session::Session;
 use roomcast_load::socket::LeanSocket;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -39,12 +41,10 @@ struct Fleet {
     faults: AtomicUsize,
 }
 
-/// The client's side of one session.
+/// A connection's socket in one namespace.
 #[derive(Default, Clone)]
-struct Session {
-    sid: Value,
-    pid: Value,
-    offset: Value,
+struct Member {
+    session: Session,
     is_joined: bool,
     received: u64,
 }
@@ -132,56 +132,51 @@ async fn publish(cluster: &Cluster, round: usize) -> io::Result<()> {
 
 /// Keeps one connection with a session in each namespace, until the task is dropped.
 async fn client(fleet: Arc<Fleet>, number: usize) {
-    let mut sessions = vec![Session::default(); NAMESPACES];
+    let mut members = vec![Member::default(); NAMESPACES];
     // After a failure, the clients of one gateway spread over the others.
     let step = 1 + number / GATEWAYS % (GATEWAYS - 1);
     for attempt in 0.. {
         let gateway = fleet.gateways[(number + attempt * step) % GATEWAYS];
-        serve(&fleet, gateway, &mut sessions).await.ok();
+        serve(&fleet, gateway, &mut members).await.ok();
         sleep(RETRY_PAUSE).await;
     }
 }
 
-async fn serve(fleet: &Fleet, gateway: SocketAddr, sessions: &mut [Session]) -> io::Result<()> {
+async fn serve(fleet: &Fleet, gateway: SocketAddr, members: &mut [Member]) -> io::Result<()> {
     let mut turn = fleet.arriving.acquire().await.ok();
     let mut socket = LeanSocket::connect(gateway).await?;
-    for (number, session) in sessions.iter().enumerate() {
-        let mut auth = json!({ "pid": session.pid, "offset": session.offset, "recovery": true });
-        if let Some(auth) = auth.as_object_mut() {
-            auth.retain(|_, value| !value.is_null());
-        }
-        socket
-            .send(format!("40/n{number},{auth}").as_bytes())
-            .await?;
+    for (number, member) in members.iter().enumerate() {
+        let auth = member.session.auth(json!({ "recovery": true }));
+        socket.request_entry(&format!("/n{number}"), &auth).await?;
     }
-    let mut arriving = sessions.len();
+    let mut arriving = members.len();
     loop {
-        let packet = String::from_utf8_lossy(&socket.next().await?).into_owned();
-        let unexpected = || io::Error::other(packet.clone());
-        let (head, body) = packet.split_once(',').ok_or_else(unexpected)?;
-        let (kind, number) = head.split_once("/n").ok_or_else(unexpected)?;
-        let session = &mut sessions[number.parse::<usize>().map_err(|_| unexpected())?];
-        let body: Value = serde_json::from_str(body.trim_start_matches('1'))?;
-        match kind {
-            "40" if session.is_joined => {
+        let message = socket.next().await?;
+        let unexpected = || io::Error::other(String::from_utf8_lossy(&message));
+        let packet = Packet::parse(&message).ok_or_else(unexpected)?;
+        let number = packet.namespace.trim_start_matches("/n").parse::<usize>();
+        let member = &mut members[number.map_err(|_| unexpected())?];
+        match packet.kind {
+            Kind::Connect if member.is_joined => {
                 fleet.resumes.fetch_add(1, Relaxed);
-                let is_lost = body["sid"] != session.sid;
+                let is_lost = !member.session.connected(&packet.text());
                 fleet.faults.fetch_add(is_lost.into(), Relaxed);
                 arriving -= 1;
             }
-            "40" => {
-                (session.sid, session.pid) = (body["sid"].clone(), body["pid"].clone());
-                let join = format!(r#"42/n{number},1["join","hall"]"#);
-                socket.send(join.as_bytes()).await?;
+            Kind::Connect => {
+                member.session.connected(&packet.text());
+                socket.select(packet.namespace);
+                socket.emit(r#"["join","hall"]"#).await?;
             }
-            "43" if body[0]["ok"] == true => {
-                session.is_joined = true;
+            Kind::Ack if packet.is_ok() => {
+                member.is_joined = true;
                 fleet.joined.fetch_add(1, Relaxed);
                 arriving -= 1;
             }
-            "42" => {
-                (session.received, session.offset) = (session.received + 1, body[2].clone());
-                let is_wrong = body[1] != session.received;
+            Kind::Event => {
+                member.session.received(&message);
+                member.received += 1;
+                let is_wrong = packet.json()[1] != member.received;
                 fleet.faults.fetch_add(is_wrong.into(), Relaxed);
                 fleet.deliveries.fetch_add(1, Relaxed);
             }

@@ -78,25 +78,15 @@ pub(super) async fn loss(settings: &Settings, report: &mut Report) -> io::Result
 /// Opens a connection with a session in each namespace, and puts each session into the rooms.
 pub(super) async fn connect_sessions(gateway: SocketAddr, rooms: usize) -> io::Result<()> {
     let rooms: Vec<String> = (0..rooms).map(|room| format!("hall{room}")).collect();
-    let join = json!(["join", rooms]);
+    let join = json!(["join", rooms]).to_string();
     let mut socket = LeanSocket::connect(gateway).await?;
     for namespace in 0..NAMESPACES {
-        socket.enter(&format!("/n{namespace}")).await?;
-        request(&mut socket, &format!("42/n{namespace},1{join}")).await?;
+        socket.enter(&format!("/n{namespace}"), "").await?;
+        socket.ask(&join).await?;
     }
     // The task responds to pings, and ends with the connection.
     tokio::spawn(async move { while socket.read(|_| ()).await.is_ok() {} });
     Ok(())
-}
-
-/// Sends an event, and waits for its positive acknowledgement.
-async fn request(socket: &mut LeanSocket, packet: &str) -> io::Result<()> {
-    socket.send(packet.as_bytes()).await?;
-    let ack = String::from_utf8_lossy(&socket.next().await?).into_owned();
-    match ack.contains(r#""ok":true"#) {
-        true => Ok(()),
-        false => Err(io::Error::other(ack)),
-    }
 }
 
 /// The metric covers one to two minutes, so it includes the set-up unless `PERIOD_S` exceeds 120.
@@ -129,7 +119,7 @@ async fn publish_until(
     );
     while end.as_mut().output_mut().is_none() {
         let sent = Instant::now();
-        request(socket, r#"421["publish","lobby","e"]"#).await?;
+        socket.ask(r#"["publish","lobby","e"]"#).await?;
         times.push(sent.elapsed().as_secs_f64() * 1e3);
         let _running = timeout(PAUSE, end.as_mut()).await;
     }

@@ -21,7 +21,7 @@ use crate::{Meter, REST, spec_of};
 /// The numbers of sockets that join or leave the room at once.
 const BURSTS: [usize; 2] = [10, 600];
 const DEADLINE: Duration = Duration::from_secs(120);
-const SUBSCRIBE: &[u8] = br#"421["presence","watched"]"#;
+const SUBSCRIBE: &str = r#"["presence","watched"]"#;
 
 pub(super) async fn presence(settings: &Settings, report: &mut Report) -> io::Result<()> {
     let cluster = Cluster::start(&spec_of(1)).await?;
@@ -76,14 +76,14 @@ async fn count_encodings(cluster: &Cluster) -> f64 {
 async fn watch(node: SocketAddr, updated: Arc<AtomicUsize>) -> io::Result<()> {
     let mut socket = LeanSocket::connect(node).await?;
     socket.join("audience").await?;
-    socket.send(SUBSCRIBE).await?;
+    socket.emit(SUBSCRIBE).await?;
     socket.next().await?;
     tokio::spawn(async move {
         while let Ok(message) = socket.next().await {
             let head = String::from_utf8_lossy(&message[..message.len().min(300)]);
             if !head.contains(r#""more":true"#) && !head.contains(r#""ok":false"#) {
                 updated.fetch_add(1, Ordering::Relaxed);
-            } else if socket.send(SUBSCRIBE).await.is_err() {
+            } else if socket.emit(SUBSCRIBE).await.is_err() {
                 return;
             }
         }

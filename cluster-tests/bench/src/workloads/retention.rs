@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use roomcast_cluster_tests::cluster::Cluster;
 use roomcast_cluster_tests::http::metric;
 use roomcast_load::socket::LeanSocket;
+use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -46,9 +47,9 @@ async fn sizes(cluster: &Cluster) -> (f64, f64) {
 /// Publishes to both namespaces until `stopped` is set.
 async fn publish(mut socket: LeanSocket, number: u64, stopped: Arc<AtomicBool>) -> io::Result<()> {
     for namespace in ["/audit", "/chat"] {
-        socket.enter(namespace).await?;
+        socket.enter(namespace, "").await?;
     }
-    let body = "x".repeat(EVENT_BYTES);
+    let publish = json!(["publish", "r", "m", "x".repeat(EVENT_BYTES)]).to_string();
     for event in number.. {
         if stopped.load(Ordering::Relaxed) {
             break;
@@ -58,14 +59,8 @@ async fn publish(mut socket: LeanSocket, number: u64, stopped: Arc<AtomicBool>) 
         } else {
             "/chat"
         };
-        let text = format!("42{namespace},{event}[\"publish\",\"r\",\"m\",\"{body}\"]");
-        socket.send(text.as_bytes()).await?;
-        let answer = format!("43{namespace},{event}[{{\"ok\":true");
-        let mut answered = false;
-        while !answered {
-            let heed = |message: &[u8]| answered |= message.starts_with(answer.as_bytes());
-            socket.read(heed).await?;
-        }
+        socket.select(namespace);
+        socket.ask(&publish).await?;
     }
     Ok(())
 }
@@ -73,31 +68,14 @@ async fn publish(mut socket: LeanSocket, number: u64, stopped: Arc<AtomicBool>) 
 /// Reads the whole history of the room in `/audit`, and returns the number of events.
 async fn read_all(cluster: &Cluster) -> io::Result<u64> {
     let mut socket = LeanSocket::connect(cluster.addrs[0].client).await?;
-    socket.enter("/audit").await?;
-    let (mut count, mut after, mut more) = (0, String::new(), true);
+    socket.enter("/audit", "").await?;
+    let (mut count, mut options, mut more) = (0, json!({ "limit": PAGE }), true);
     while more {
-        let from = match after.as_str() {
-            "" => String::new(),
-            after => format!("\"after\":\"{after}\","),
-        };
-        let question = format!("42/audit,1[\"history\",\"r\",{{{from}\"limit\":{PAGE}}}]");
-        socket.send(question.as_bytes()).await?;
-        let mut page = None;
-        while page.is_none() {
-            let heed = |message: &[u8]| {
-                if let Some(json) = message.strip_prefix(b"43/audit,1") {
-                    page = serde_json::from_slice::<serde_json::Value>(json).ok();
-                }
-            };
-            socket.read(heed).await?;
-        }
-        let page = &page.unwrap_or_default()[0];
+        let history = json!(["history", "r", options]);
+        let mut page = socket.query(&history.to_string()).await?;
         count += page["events"].as_array().map_or(0, Vec::len) as u64;
         more = page["more"] == true;
-        if page["ok"] != true {
-            return Err(io::Error::other(page.to_string()));
-        }
-        after = page["offset"].as_str().unwrap_or_default().to_owned();
+        options["after"] = page["offset"].take();
     }
     Ok(count)
 }

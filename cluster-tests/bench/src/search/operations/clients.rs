@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Reach::{Caller, Page, Room, Watchers};
 use super::{Action, Operation as Op, Request};
-use crate::lean::Payload;
+use crate::search::client::Payload;
 use crate::search::ledger::Published;
 use crate::search::scene::{Rooms, Turn};
 use crate::search::sizes::Dimension as D;

@@ -13,7 +13,7 @@ use std::fmt;
 use super::ledger::Published;
 use super::scene::Turn;
 use super::sizes::Dimension;
-use crate::lean::Payload;
+use crate::search::client::Payload;
 
 /// What the driver does. A client's action uses the connection of the turn.
 pub(super) enum Action {

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::workload::Workload;
 use super::{POLL, SAMPLED_WITHIN, WITHIN};
-use crate::load::api::HttpConnection;
+use crate::load::api::Api;
 use crate::{Meter, WARM_UP, spec_of};
 
 pub(super) const RETENTION_GIB: u32 = 64;
@@ -47,7 +47,7 @@ impl Node {
         let mut node = Self { cluster, spec };
         node.write_limit(RETENTION_GIB)?;
         node.cluster.run(&node.spec).await?;
-        // The rules take effect only after the cluster has raised its feature level.
+        // The rules take effect only after the node has proposed its settings.
         sleep(WARM_UP).await;
         Ok(node)
     }
@@ -115,8 +115,8 @@ impl Node {
 
     /// Takes a snapshot, and returns its size.
     pub(super) async fn snapshot(&self) -> io::Result<u64> {
-        let mut api = HttpConnection::open(self.cluster.addrs[0].api).await?;
-        api.send("/v1/snapshot", Some(Bytes::from_static(b"{}")))
+        let api = Api::new(self.cluster.api(0));
+        api.call("/v1/snapshot", Some(Bytes::from_static(b"{}")))
             .await?;
         let newest = self.snapshot_files().into_values().next_back();
         newest.ok_or_else(|| io::Error::other("the node has no snapshot file"))

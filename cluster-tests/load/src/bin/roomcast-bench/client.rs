@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use roomcast_load::packet::offset_of;
+use roomcast_load::packet::{Kind, Packet};
+use roomcast_load::session::Session;
 use roomcast_load::tally::Member;
-use roomcast_proto::offset::Offset;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
-use crate::connection::{CONNECTED_WITHIN, Connection, Dialer, Failure, json, offset_in, position};
+use crate::connection::{CONNECTED_WITHIN, Connection, Dialer, Failure, offset_in, position};
 use crate::run::Run;
 
 /// A node that ignores the room in a connect sends no `roomcast:session`. Only the first clients
@@ -43,8 +43,7 @@ struct Client<'a> {
     room: &'a str,
     member: Member,
     membership: Membership,
-    pid: Value,
-    offset: Option<Offset>,
+    session: Session,
 }
 
 /// Receives until the run ends. Releases `turn` when the client is in its room.
@@ -57,8 +56,7 @@ pub(crate) async fn receive(run: Arc<Run>, number: usize, turn: OwnedSemaphorePe
         room: &run.rooms[number % rooms],
         member: Member::new(number, rooms, true),
         membership: Membership::Missing,
-        pid: Value::Null,
-        offset: None,
+        session: Session::default(),
     };
     let (mut current, mut turn) = (None, Some(turn));
     let work = async {
@@ -84,24 +82,16 @@ pub(crate) async fn receive(run: Arc<Run>, number: usize, turn: OwnedSemaphorePe
     }
 }
 
-impl<'a> Client<'a> {
-    async fn connect(&mut self) -> Result<Connection<'a>, Failure> {
-        let mut auth = json!({ "roomcast:join": self.room });
-        if !self.pid.is_null() {
-            auth["pid"] = self.pid.clone();
-            auth["offset"] = self.offset.map(|offset| offset.to_string()).into();
-        }
-        let (mut connection, mut session) = self.dialer.connect(auth).await?;
-        let previous = std::mem::replace(
-            &mut self.pid,
-            session.get_mut("pid").map(Value::take).unwrap_or_default(),
-        );
-        if !previous.is_null() && previous == self.pid {
+impl Client<'_> {
+    async fn connect(&mut self) -> Result<Connection, Failure> {
+        let auth = json!({ "roomcast:join": self.room });
+        let (mut connection, payload) = self.dialer.connect(&self.session, auth).await?;
+        if self.session.connected(&payload) {
             self.run.totals.lock().recovered += 1;
         } else {
             let had_room = matches!(self.membership, Membership::Joined);
             self.run.totals.lock().not_recovered += u64::from(had_room);
-            (self.membership, self.offset) = (Membership::Named, None);
+            self.membership = Membership::Named;
             self.await_session_event(&mut connection).await?;
         }
         if !matches!(self.membership, Membership::Joined) {
@@ -110,10 +100,7 @@ impl<'a> Client<'a> {
         Ok(connection)
     }
 
-    async fn await_session_event(
-        &mut self,
-        connection: &mut Connection<'_>,
-    ) -> Result<(), Failure> {
+    async fn await_session_event(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         let needs_join = &self.run.needs_join[self.dialer.target];
         while matches!(self.membership, Membership::Named) && !needs_join.load(Ordering::Relaxed) {
             match timeout(
@@ -129,14 +116,13 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    fn join_packet(&self, id: u64) -> String {
-        let request = format!("{id}{}", json!(["join", self.room]));
-        self.run.packets.write("42", &request)
+    fn join_event(&self) -> String {
+        json!(["join", self.room]).to_string()
     }
 
-    async fn join(&mut self, connection: &mut Connection<'_>) -> Result<(), Failure> {
+    async fn join(&mut self, connection: &mut Connection) -> Result<(), Failure> {
         self.membership = Membership::Missing;
-        connection.send(&self.join_packet(0)).await?;
+        connection.emit(0, &self.join_event()).await?;
         while matches!(self.membership, Membership::Missing) {
             connection.read(|message| self.heed(message)).await?;
         }
@@ -155,7 +141,7 @@ impl<'a> Client<'a> {
         )
     }
 
-    async fn listen(&mut self, connection: &mut Connection<'_>) -> Failure {
+    async fn listen(&mut self, connection: &mut Connection) -> Failure {
         loop {
             if let Err(failure) = connection.read(|message| self.heed(message)).await {
                 return failure;
@@ -164,7 +150,7 @@ impl<'a> Client<'a> {
     }
 
     /// Missing events count as lost only if the node proves that it has none left to send.
-    async fn finish(&mut self, mut connection: Connection<'_>) {
+    async fn finish(&mut self, mut connection: Connection) {
         let run = self.run;
         if run.tally.has_pending(&self.member) {
             let check = timeout(run.options.timeout, self.catch_up(&mut connection));
@@ -178,13 +164,13 @@ impl<'a> Client<'a> {
 
     /// Repeats the join, whose acknowledgement follows all earlier events of the room. Returns
     /// whether it has succeeded, which it cannot on a frozen or partitioned node.
-    async fn catch_up(&mut self, connection: &mut Connection<'_>) -> Result<bool, Failure> {
+    async fn catch_up(&mut self, connection: &mut Connection) -> Result<bool, Failure> {
         let (run, mut result) = (self.run, None);
         run.note_once("deliveries are missing; checking whether their nodes respond".to_owned());
-        connection.send(&self.join_packet(LAST_JOIN)).await?;
+        connection.emit(LAST_JOIN, &self.join_event()).await?;
         while result.is_none() {
-            let heed = |message: &[u8]| match run.packets.acknowledgement(message) {
-                Some((LAST_JOIN, arguments)) => result = Some(json(arguments)[0]["ok"] == true),
+            let heed = |message: &[u8]| match Packet::acknowledgement(message) {
+                Some((LAST_JOIN, packet)) => result = Some(packet.is_ok()),
                 _ => self.heed(message),
             };
             connection.read(heed).await?;
@@ -193,27 +179,27 @@ impl<'a> Client<'a> {
     }
 
     fn heed(&mut self, message: &[u8]) {
-        let (run, packets) = (self.run, &self.run.packets);
-        if let Some(seq) = packets.delivery(message) {
-            let offset = offset_of(message);
-            self.offset = offset.or(self.offset);
+        let run = self.run;
+        if let Some(seq) = run.events.delivery(message) {
+            let offset = self.session.received(message);
             if offset.is_none() {
                 run.note_once("events have no offsets, so their order is not checked".to_owned());
             }
             run.tally
                 .received(&mut self.member, seq, offset.map(position));
-        } else if let Some((_, arguments)) = packets.acknowledgement(message) {
-            let reply = &json(arguments)[0];
+        } else if let Some((_, packet)) = Packet::acknowledgement(message) {
+            let reply = &packet.json()[0];
             if reply["ok"] == true {
                 self.joined(reply);
             } else if !matches!(self.membership, Membership::Joined) {
                 self.membership = Membership::Rejected(reply["error"].clone());
             }
-        } else if let Some(event) = packets.read("42", message)
-            && event.starts_with(b"[\"roomcast:session\"")
+        } else if let Some(event) = Packet::parse(message)
+            && event.kind == Kind::Event
+            && event.data.starts_with(b"[\"roomcast:session\"")
         {
             run.needs_join[self.dialer.target].store(false, Ordering::Relaxed);
-            let session = &json(event)[1];
+            let session = &event.json()[1];
             let mut rooms = session["rooms"].as_array().into_iter().flatten();
             if rooms.any(|room| room == self.room) {
                 self.joined(session);
@@ -225,6 +211,6 @@ impl<'a> Client<'a> {
 
     fn joined(&mut self, confirmation: &Value) {
         self.membership = Membership::Joined;
-        self.offset = self.offset.or(offset_in(confirmation));
+        self.session.offset = self.session.offset.or(offset_in(confirmation));
     }
 }

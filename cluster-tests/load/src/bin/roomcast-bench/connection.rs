@@ -3,13 +3,15 @@
 use std::io;
 use std::time::Duration;
 
+use roomcast_load::rejection::Rejection;
+use roomcast_load::session::Session;
+use roomcast_load::socket::LeanSocket;
 use roomcast_proto::offset::Offset;
 use serde_json::Value;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::run::Run;
-use crate::target::Socket;
 
 /// The deadline for a connect. A node holds a connect for up to 5 s during an election.
 pub(crate) const CONNECTED_WITHIN: Duration = Duration::from_secs(20);
@@ -36,11 +38,6 @@ impl From<Elapsed> for Failure {
     fn from(_: Elapsed) -> Self {
         Self::Temporary("the server does not respond".to_owned())
     }
-}
-
-/// Parses JSON. Invalid text reads as `null`.
-pub(crate) fn json(text: &[u8]) -> Value {
-    serde_json::from_slice(text).unwrap_or_default()
 }
 
 /// Reads the field `offset`.
@@ -78,8 +75,9 @@ impl<'a> Dialer<'a> {
     /// Connects with these fields and the token. Also returns the server's CONNECT payload.
     pub(crate) async fn connect(
         &self,
+        session: &Session,
         mut auth: Value,
-    ) -> Result<(Connection<'a>, Value), Failure> {
+    ) -> Result<(Connection, String), Failure> {
         let run = self.run;
         if let Some(index) = self.number.checked_rem(run.tokens.len()) {
             auth["token"] = run.tokens[index].as_str().into();
@@ -87,28 +85,23 @@ impl<'a> Dialer<'a> {
         let connect = async {
             let target = &run.options.targets[self.target];
             let (mut socket, limits) = target.open(&run.tls, &run.options.path).await?;
-            socket
-                .send(run.packets.write("40", &auth.to_string()).as_bytes())
-                .await?;
-            let response = socket.next().await?;
-            let Some(payload) = run.packets.read("40", &response) else {
-                return Err(self.rejection(&response));
-            };
+            let entered = socket.enter(&target.namespace, &session.auth(auth)).await;
+            let payload = entered.map_err(|error| self.failure_of(error))?;
             let connection = Connection {
-                run,
                 socket,
                 silence_max: limits.silence_max(),
                 heard_at: Instant::now(),
             };
-            Ok((connection, json(payload)))
+            Ok((connection, payload))
         };
         timeout(CONNECTED_WITHIN, Box::pin(connect)).await?
     }
 
-    fn rejection(&self, response: &[u8]) -> Failure {
-        let Some(error) = self.run.packets.read("44", response).map(json) else {
-            return Failure::Temporary("the response to CONNECT is invalid".to_owned());
+    fn failure_of(&self, error: io::Error) -> Failure {
+        let Some(Rejection::Connect(payload)) = Rejection::of(&error) else {
+            return error.into();
         };
+        let error: Value = serde_json::from_str(payload).unwrap_or_default();
         let token = match self.number.checked_rem(self.run.tokens.len()) {
             Some(index) => format!("with token number {}", index + 1),
             None => "without --token or --token-file".to_owned(),
@@ -152,16 +145,19 @@ impl<'a> Dialer<'a> {
 }
 
 /// A connection to the namespace. Its operations fail when the server's heartbeat is overdue.
-pub(crate) struct Connection<'a> {
-    run: &'a Run,
-    socket: Socket,
+pub(crate) struct Connection {
+    socket: LeanSocket,
     silence_max: Duration,
     heard_at: Instant,
 }
 
-impl Connection<'_> {
+impl Connection {
     pub(crate) async fn send(&mut self, packet: &str) -> Result<(), Failure> {
         Ok(timeout(self.silence_max, self.socket.send(packet.as_bytes())).await??)
+    }
+
+    pub(crate) async fn emit(&mut self, id: u64, event: &str) -> Result<(), Failure> {
+        Ok(timeout(self.silence_max, self.socket.emit_as(id, event)).await??)
     }
 
     /// Reads once, and passes each message to `heed`.
@@ -183,7 +179,6 @@ impl Connection<'_> {
 
     /// Ends the session, so that the cluster does not retain it for a resume.
     pub(crate) async fn close(mut self) {
-        let packet = self.run.packets.write("41", "");
-        drop(timeout(CLOSED_WITHIN, self.send(&packet)).await);
+        drop(timeout(CLOSED_WITHIN, self.socket.disconnect()).await);
     }
 }

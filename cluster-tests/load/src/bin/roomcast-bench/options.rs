@@ -60,7 +60,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
     /// HTTP path of Socket.IO
-    #[arg(long, default_value = roomcast_load::socket::PATH, value_parser = path)]
+    #[arg(long, default_value = roomcast_load::websocket::PATH, value_parser = path)]
     pub(crate) path: String,
     /// Start of each room's name; a random ID of the run and a number follow
     #[arg(long, value_name = "TEXT", default_value = "bench:", value_parser = room_prefix)]

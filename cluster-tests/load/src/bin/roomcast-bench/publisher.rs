@@ -5,11 +5,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Instant;
 
+use roomcast_load::packet::Packet;
+use roomcast_load::session::Session;
 use roomcast_load::tally::Permit;
 use serde_json::json;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::connection::{Connection, Dialer, Failure, json, offset_in, position};
+use crate::connection::{Connection, Dialer, Failure, offset_in, position};
 use crate::run::Run;
 
 /// Further publishes wait for an acknowledgement. Their latency includes that wait.
@@ -39,7 +41,8 @@ pub(crate) async fn publish(run: Arc<Run>, number: usize, turn: OwnedSemaphorePe
     let work = async {
         loop {
             let Err(failure) = async {
-                let (connection, _) = dialer.connect(json!({ "recovery": false })).await?;
+                let auth = json!({ "recovery": false });
+                let (connection, _) = dialer.connect(&Session::default(), auth).await?;
                 dialer.ready();
                 drop(turn.take());
                 publisher.publish_on(connection).await
@@ -56,7 +59,7 @@ pub(crate) async fn publish(run: Arc<Run>, number: usize, turn: OwnedSemaphorePe
 }
 
 impl Publisher<'_> {
-    async fn publish_on(&mut self, mut connection: Connection<'_>) -> Result<Infallible, Failure> {
+    async fn publish_on(&mut self, mut connection: Connection) -> Result<Infallible, Failure> {
         let run = self.run;
         loop {
             let seq = self.next;
@@ -83,18 +86,18 @@ impl Publisher<'_> {
         self.unacknowledged.insert(seq, due);
         run.tally.sent(seq, room, due, Permit::None);
         run.totals.lock().publishes.sent += 1;
-        run.packets.publish(seq, &run.rooms[room], &run.body)
+        run.events.publish(seq, &run.rooms[room], &run.body)
     }
 
     fn heed(&mut self, message: &[u8]) {
         let run = self.run;
-        let Some((seq, arguments)) = run.packets.acknowledgement(message) else {
+        let Some((seq, packet)) = Packet::acknowledgement(message) else {
             return;
         };
         let Some(due) = self.unacknowledged.remove(&seq) else {
             return;
         };
-        let reply = &json(arguments)[0];
+        let reply = &packet.json()[0];
         if reply["ok"] == true {
             let position = offset_in(reply).map(position);
             run.tally.acknowledged(seq, position);

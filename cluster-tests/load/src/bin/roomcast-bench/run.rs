@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use parking_lot::Mutex;
 use roomcast_load::latencies::Latencies;
-use roomcast_load::packet::Packets;
+use roomcast_load::packet::NumberedEvents;
 use roomcast_load::schedule::{MEASURABLE, Schedule};
 use roomcast_load::tally::Tally;
 use tokio::signal::unix::{SignalKind, signal};
@@ -54,7 +54,7 @@ pub(crate) struct Run {
     pub(crate) options: Options,
     pub(crate) tokens: Vec<String>,
     pub(crate) tls: TlsConnector,
-    pub(crate) packets: Packets,
+    pub(crate) events: NumberedEvents,
     pub(crate) rooms: Vec<String>,
     pub(crate) body: String,
     /// For each URL, whether its node seems to ignore the room in a connect.
@@ -113,7 +113,7 @@ impl Run {
         Ok(Self {
             tokens: options.read_tokens()?,
             tls: target::tls(&options.targets, options.ca_file.as_deref())?,
-            packets: Packets::new(&options.targets[0].namespace, EVENT),
+            events: NumberedEvents::new(&options.targets[0].namespace, EVENT),
             rooms: (0..options.rooms())
                 .map(|room| format!("{prefix}-{room}"))
                 .collect(),
@@ -155,7 +155,7 @@ impl Run {
 
     /// Tries each URL once, because retries would hide a mistake in it.
     async fn probe(&self) -> io::Result<()> {
-        let envelope = self.packets.publish(u64::MAX, &self.rooms[0], "");
+        let envelope = self.events.publish(u64::MAX, &self.rooms[0], "");
         for target in &self.options.targets {
             let opened =
                 timeout(CONNECTED_WITHIN, target.open(&self.tls, &self.options.path)).await;

@@ -7,6 +7,7 @@ use std::{fmt, io};
 
 use http::Uri;
 use roomcast_load::socket::LeanSocket;
+use roomcast_load::websocket::WebSocket;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -15,8 +16,6 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 use tokio_util::either::Either;
-
-pub(crate) type Socket = LeanSocket;
 
 /// A node or a load balancer.
 #[derive(Clone)]
@@ -71,16 +70,17 @@ impl Target {
         &self,
         tls: &TlsConnector,
         path: &str,
-    ) -> io::Result<(Socket, Limits)> {
+    ) -> io::Result<(LeanSocket, Limits)> {
         let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
         stream.set_nodelay(true)?;
-        let mut socket = LeanSocket::new(if self.has_tls {
+        let stream = if self.has_tls {
             let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
             Either::Right(Box::new(Box::pin(tls.connect(name, stream)).await?))
         } else {
             Either::Left(stream)
-        });
-        socket.upgrade(&self.authority, path, &self.query).await?;
+        };
+        let websocket = WebSocket::open(stream, &self.authority, (path, &self.query), "").await?;
+        let mut socket = LeanSocket::over(websocket);
         let open = socket.next().await?;
         let limits = serde_json::from_slice(open.strip_prefix(b"0").unwrap_or_default());
         let limits = limits.map_err(|_| io::Error::other("the server is not a Socket.IO server"));

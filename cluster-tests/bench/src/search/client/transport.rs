@@ -3,20 +3,16 @@
 use std::io::{self, BufRead};
 use std::net::SocketAddr;
 
+use roomcast_load::frame::{BINARY, CLOSE, CONTINUATION, TEXT, put_client_head};
+use roomcast_load::packet::field;
+use roomcast_load::websocket::UPGRADE;
+
 use super::http::Http;
 use super::link::{Dialer, Reader, Writer};
-use super::{START_BYTES, field, keep, text};
+use super::{START_BYTES, keep, text};
 
 /// Separates the packets of a long-polling body.
 const SEPARATOR: u8 = 0x1e;
-const UPGRADE: &str = "connection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
-                       sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
-
-/// WebSocket opcodes.
-const CONTINUATION: usize = 0;
-const TEXT: u8 = 1;
-const BINARY: u8 = 2;
-const CLOSE: u8 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Transport {
@@ -176,7 +172,7 @@ async fn message(reader: &mut Reader, start: &mut Vec<u8>) -> io::Result<u8> {
             127 => reader.number(8).await?,
             length => length,
         };
-        if head >> 8 & 0x0f != CONTINUATION {
+        if (head >> 8 & 0x0f) as u8 != CONTINUATION {
             opcode = (head >> 8 & 0x0f) as u8;
         }
         let mut heed = |bytes: &[u8]| keep(start, bytes, START_BYTES);
@@ -211,13 +207,8 @@ impl Output {
 
 /// Sends a frame with the zero mask.
 async fn frame(writer: &mut Writer, opcode: u8, payload: &[u8]) -> io::Result<()> {
-    let length = (payload.len() as u64).to_be_bytes();
-    let (code, extension) = match payload.len() {
-        0..126 => (length[7], &length[8..]),
-        126..65_536 => (126, &length[6..]),
-        _ => (127, &length[..]),
-    };
-    let head = [&[0x80 | opcode, 0x80 | code][..], extension, &[0; 4]].concat();
+    let mut head = Vec::new();
+    put_client_head(&mut head, opcode, payload.len());
     writer.send(&head, payload).await
 }
 

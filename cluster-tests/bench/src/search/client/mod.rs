@@ -1,5 +1,8 @@
-//! Clients of the reference deployment that can read, send and acknowledge slowly, or stall. They
-//! keep only the start of each message, so a large event costs them no memory and no parsing.
+//! The search's clients, which can read, send and acknowledge slowly, or stall.
+//!
+//! They share connections, frames and packets with `roomcast_load`, but not its socket. That one
+//! buffers whole messages, has only WebSocket, and cannot send while it reads. These keep only the
+//! start of each message, so that a large event costs no memory, and pace both directions apart.
 //!
 //! - `http`: a persistent HTTP connection.
 //! - `link`: a TLS connection with a pace.
@@ -18,12 +21,6 @@ pub(crate) use self::transport::{Route, Transport};
 
 /// The bytes that a client keeps of a message. They hold an outcome, an offset or an error.
 pub(crate) const START_BYTES: usize = 400;
-
-/// The first string that has this name in a JSON text, which may be incomplete.
-pub(crate) fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = json.split_once(&format!("\"{name}\":\""))?;
-    Some(rest.split_once('"')?.0)
-}
 
 /// Appends as many bytes as fit below `limit`.
 fn keep(kept: &mut Vec<u8>, bytes: &[u8], limit: usize) {

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use roomcast_load::packet::{Kind, Packet, field};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
@@ -40,7 +41,7 @@ impl Payload {
 struct Awaited {
     last_id: u64,
     responses: HashMap<u64, oneshot::Sender<String>>,
-    /// The quoted name of an event.
+    /// The start of an event's payload, with its name.
     event: Option<(String, oneshot::Sender<()>)>,
 }
 
@@ -87,7 +88,7 @@ impl Socket {
         if response.contains("\"sid\":") {
             return Ok((socket, response));
         }
-        let reason = super::field(&response, "code").unwrap_or(&response);
+        let reason = field(&response, "code").unwrap_or(&response);
         let text = format!("the connect got {reason}");
         Err(io::Error::new(io::ErrorKind::PermissionDenied, text))
     }
@@ -113,7 +114,8 @@ impl Socket {
     /// Waits for the next event of this name that arrives after the call.
     pub(crate) fn next_event(&self, name: &str) -> impl Future<Output = io::Result<()>> + use<> {
         let (sender, arrival) = oneshot::channel();
-        let expected = self.expect(|awaited| awaited.event = Some((format!("\"{name}\""), sender)));
+        let expected =
+            self.expect(|awaited| awaited.event = Some((format!("[\"{name}\""), sender)));
         async move {
             expected?;
             arrival.await.map_err(|_| closed())
@@ -180,8 +182,8 @@ impl Shared {
         answer: Arc<Payload>,
     ) {
         let (asked, mut questions) = mpsc::channel(QUEUED_MAX);
-        let mut heed = |packet: &str| {
-            if let Some(id) = self.handle(packet) {
+        let mut heed = |message: &str| {
+            if let Some(id) = self.handle(message) {
                 let _may_be_full = asked.try_send((Instant::now(), id));
             }
         };
@@ -210,35 +212,33 @@ impl Shared {
         self.awaited.lock().take();
     }
 
-    /// Handles the start of a packet. Returns the ID of an event that needs an acknowledgement.
-    fn handle(&self, packet: &str) -> Option<u64> {
+    /// Handles the start of a message. Returns the ID of an event that needs an acknowledgement.
+    fn handle(&self, message: &str) -> Option<u64> {
         let mut guard = self.awaited.lock();
-        let (id, response) = match packet.as_bytes() {
-            b"2" => {
-                let _may_be_full = self.outgoing.try_send(("3".to_owned(), 0));
-                return None;
-            }
-            [b'1'] | [b'4', b'1', ..] => {
+        match message {
+            "1" => *guard = None,
+            "2" => drop(self.outgoing.try_send(("3".to_owned(), 0))),
+            _ => {}
+        }
+        let packet = Packet::parse(message.as_bytes())?;
+        let id = match packet.kind {
+            Kind::Connect | Kind::ConnectError => CONNECT_ID,
+            Kind::Ack => packet.id?,
+            Kind::Disconnect => {
                 *guard = None;
                 return None;
             }
-            [b'4', b'0' | b'4', ..] => (CONNECT_ID, packet.split_once(',')?.1),
-            [b'4', kind, ..] => {
-                let (id, values) = packet.split_once(',')?.1.split_once('[')?;
-                if matches!(kind, b'2' | b'5') {
-                    let event = &mut guard.as_mut()?.event;
-                    if let Some((_, sender)) = event.take_if(|(name, _)| values.starts_with(&*name))
-                    {
-                        let _may_be_unawaited = sender.send(());
-                    }
-                    return id.parse().ok();
+            Kind::Event => {
+                let event = &mut guard.as_mut()?.event;
+                let awaited = event.take_if(|(start, _)| packet.data.starts_with(start.as_bytes()));
+                if let Some((_, sender)) = awaited {
+                    let _may_be_unawaited = sender.send(());
                 }
-                (id.parse().ok()?, values)
+                return packet.id;
             }
-            _ => return None,
         };
         let sender = guard.as_mut()?.responses.remove(&id)?;
-        let _may_be_unawaited = sender.send(response.to_owned());
+        let _may_be_unawaited = sender.send(packet.text());
         None
     }
 }

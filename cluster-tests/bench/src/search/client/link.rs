@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use roomcast_cluster_tests::credentials::Credentials;
+use roomcast_load::connector::Connector;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader};
-use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 /// The size of a TLS record.
@@ -86,11 +86,12 @@ impl Dialer {
     }
 
     pub(super) async fn open(&self, addr: SocketAddr) -> io::Result<(Reader, Writer)> {
-        let socket = TcpSocket::new_v4()?;
-        if self.slowness.reading.is_some() {
-            socket.set_recv_buffer_size(SLOW_WINDOW_BYTES)?;
-        }
-        let stream = self.credentials.secure(socket.connect(addr).await?).await?;
+        let connector = Connector {
+            tls: Some(Arc::clone(&self.credentials.tls)),
+            receive_buffer_bytes: self.slowness.reading.map(|_| SLOW_WINDOW_BYTES),
+            ..Connector::default()
+        };
+        let stream = connector.stream(addr).await?;
         let (input, output) = tokio::io::split(stream);
         let reader = Reader {
             stream: BufReader::with_capacity(BUFFER_BYTES, Box::new(input)),
