@@ -32,6 +32,7 @@ mod print;
 mod properties;
 mod query_examples;
 mod released;
+mod replay;
 mod retention;
 mod room_rules;
 mod script;
