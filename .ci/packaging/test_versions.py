@@ -25,7 +25,7 @@ CHANGES = [
     ("node/state/src/access/revocations.rs", "ValueReader", "OtherReader"),
     ("node/src/backup/file.rs", "const VERSION: u32 = ", "const VERSION: u32 = 1"),
     ("node/state/src/features.rs", "const FEATURE_LEVEL: u32 = ", "const FEATURE_LEVEL: u32 = 1"),
-    ("node/state/src/features.rs", "self.level >= ", "self.level > "),
+    ("node/state/src/old_rules.rs", "self.0 < ", "self.0 <= "),
     ("proto/proto/command.proto", " = 1;", " = 999;"),
     ("helm/values.yaml", "IfNotPresent", "Always"),
 ]

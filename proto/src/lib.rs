@@ -13,7 +13,6 @@
 //! - [`command`], [`peer`], [`api`], [`backup`]: generated protobuf.
 //! - [`ops`]: reads single operations from an encoded batch.
 //! - [`kept`]: trims a batch for an archive.
-//! - [`omitted`]: removes payloads from a batch for a gateway.
 //!
 //! Any release can add fields to the generated structs, so end their literals with
 //! `..Default::default()`. Generated enums can gain variants, so match them with a wildcard arm.
@@ -25,8 +24,6 @@ pub mod error;
 #[cfg(feature = "protobuf")]
 pub mod kept;
 pub mod offset;
-#[cfg(feature = "protobuf")]
-pub mod omitted;
 #[cfg(feature = "protobuf")]
 pub mod ops;
 pub mod socketio;

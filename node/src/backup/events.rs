@@ -7,7 +7,7 @@ use bytes::Bytes;
 use roomcast_proto::backup as pb;
 use roomcast_proto::kept;
 use roomcast_raft::ENTRY_BYTES_MAX;
-use roomcast_state::GroupState;
+use roomcast_state::StateView;
 use roomcast_types::limits;
 
 /// The state refers to an event that its log entry does not contain.
@@ -16,7 +16,7 @@ use roomcast_types::limits;
 pub(super) struct MissingEvents(u64);
 
 /// Summarizes a group for the backup header.
-pub(super) fn summary(view: &GroupState) -> pb::Group {
+pub(super) fn summary(view: &StateView) -> pb::Group {
     let counts = view.counts();
     pb::Group {
         index: view.position().index,
@@ -29,7 +29,7 @@ pub(super) fn summary(view: &GroupState) -> pb::Group {
 /// Reduces entries to their replayable events. The entries must be in ascending order, and each
 /// must contain such an event.
 pub(super) fn replayable(
-    view: &GroupState,
+    view: &StateView,
     commands: Vec<(u64, Bytes)>,
 ) -> Result<Vec<pb::Entry>, MissingEvents> {
     let (Some((first, _)), Some((last, _))) = (commands.first(), commands.last()) else {

@@ -14,7 +14,7 @@ use futures_util::Stream;
 use roomcast_cluster::{Cluster, PinnedEvents};
 use roomcast_platform::edge;
 use roomcast_proto::backup as pb;
-use roomcast_state::GroupState;
+use roomcast_state::StateView;
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 use tokio::sync::mpsc;
@@ -85,7 +85,7 @@ impl Sender {
         self.send(&Part::End).await
     }
 
-    fn header(&self, views: &[GroupState]) -> pb::Header {
+    fn header(&self, views: &[StateView]) -> pb::Header {
         let consensus = self.cluster.consensus();
         let (cluster_id, node_id) = (consensus.cluster_id(), consensus.node_id());
         pb::Header {
@@ -94,7 +94,7 @@ impl Sender {
         }
     }
 
-    async fn send_state(&mut self, view: &GroupState) -> Result<(), Aborted> {
+    async fn send_state(&mut self, view: &StateView) -> Result<(), Aborted> {
         let view = view.clone();
         let mut state = blocking(move || view.encode()).await?;
         while !state.is_empty() {
@@ -104,7 +104,7 @@ impl Sender {
         Ok(())
     }
 
-    async fn send_events(&mut self, group: GroupId, view: &GroupState) -> Result<(), Aborted> {
+    async fn send_events(&mut self, group: GroupId, view: &StateView) -> Result<(), Aborted> {
         let needed = view.clone();
         let needed = blocking(move || needed.needed_entries()).await?;
         let mut rest = needed.as_slice();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use roomcast_cluster::{Cluster, may_exceed_parser};
 use roomcast_proto::offset::Offset;
-use roomcast_state::{Event, Fate, GroupState, Presence, Session};
+use roomcast_state::{Event, Fate, Presence, Session, StateView};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 use serde::Deserialize;
@@ -33,7 +33,7 @@ struct SlowResponse {
 impl ProgressReports {
     /// Queries the nodes of the first connected sessions. The queries run concurrently, so that an
     /// unresponsive node does not hold up the others.
-    pub(super) async fn of(cluster: &Cluster, view: &GroupState, sessions: &[&Session]) -> Self {
+    pub(super) async fn of(cluster: &Cluster, view: &StateView, sessions: &[&Session]) -> Self {
         let connected = sessions.iter().filter(|session| view.is_connected(session));
         let queries = connected.take(limits::EXPLAINED_ASKED_MAX);
         let queries = queries
@@ -52,7 +52,7 @@ impl ProgressReports {
 /// Queries the node of a connected session for the socket's delivery progress.
 async fn query_progress(
     cluster: &Cluster,
-    view: &GroupState,
+    view: &StateView,
     session: &Session,
 ) -> Result<SocketProgress, String> {
     let node = view
@@ -84,7 +84,7 @@ impl Finding {
 
 /// The delivery status of one session at one moment.
 pub(super) struct DeliveryStatus<'a> {
-    pub(super) view: &'a GroupState,
+    pub(super) view: &'a StateView,
     pub(super) session: &'a Session,
     /// The progress that the session's node reports, or the reason why it is unknown.
     pub(super) progress: Result<&'a SocketProgress, &'a str>,

@@ -9,7 +9,7 @@ use roomcast_cluster::{Cluster, Group, ReadFailure, Wait, offset};
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
-use roomcast_state::{Event, Fate, Fence, GroupState, Session};
+use roomcast_state::{Event, Fate, Fence, Session, StateView};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 
@@ -52,7 +52,7 @@ pub(super) async fn explain(cluster: &Cluster, query: ExplainQuery) -> Result<Ex
 struct Explainer<'a> {
     cluster: &'a Cluster,
     group: &'a Arc<Group>,
-    view: &'a GroupState,
+    view: &'a StateView,
     query: &'a ExplainQuery,
     lines: Vec<Line>,
     now_ms: u64,

@@ -64,7 +64,7 @@ pub(crate) fn sample_health(cluster: &Cluster, serves_clients: bool) {
     for group in cluster.groups() {
         let held = f64::from(u8::from(group.holds_lease()));
         metrics::lease_held(group.id.to_string()).set(held);
-        metrics::feature_level(group.id.to_string()).set(group.features().level());
+        metrics::feature_level(group.id.to_string()).set(group.feature_level());
     }
 }
 

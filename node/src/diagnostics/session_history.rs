@@ -2,7 +2,7 @@
 
 use roomcast_cluster::Cluster;
 use roomcast_platform::denials::{self, Denial};
-use roomcast_state::{GroupState, LifecycleKind, LifecycleRecord};
+use roomcast_state::{LifecycleKind, LifecycleRecord, StateView};
 use roomcast_types::limits;
 use serde::Deserialize;
 
@@ -11,7 +11,7 @@ use super::explanation::{ExplainQuery, Line, Severity};
 use super::remote;
 
 /// One line for each retained lifecycle record of the sessions in the query.
-pub(super) fn lifecycle(view: &GroupState, query: &ExplainQuery, now_ms: u64) -> Vec<Line> {
+pub(super) fn lifecycle(view: &StateView, query: &ExplainQuery, now_ms: u64) -> Vec<Line> {
     let subject = &query.subject;
     let log_time_us = view.log_time_at(now_ms);
     let is_match = |record: &LifecycleRecord| {

@@ -199,8 +199,8 @@ impl Io {
         groups: &[Fences],
         changes: Vec<Option<ChangeFences>>,
     ) -> Result<(), Refusal> {
-        for ((fences, change), group) in groups.iter().zip(&changes).zip(self.cluster.groups()) {
-            let checked = (change.as_ref()).map_or(Ok(()), |it| fences.check(it, group.features()));
+        for (fences, change) in groups.iter().zip(&changes) {
+            let checked = (change.as_ref()).map_or(Ok(()), |it| fences.check(it));
             checked.map_err(|error| conflict(error.to_string()))?;
         }
         let changes = self.cluster.groups().iter().zip(changes);

@@ -33,7 +33,7 @@ pub(crate) const INDEXED: u64 = 32;
 pub(crate) const ACCOUNT: u64 = 216;
 /// A room's list of hidden events.
 pub(crate) const HIDDEN_LIST: u64 = 64;
-const PIN: u64 = 36;
+pub(crate) const PIN: u64 = 36;
 const KEY: u64 = 200;
 const TOMBSTONE: u64 = 160;
 pub(crate) const SESSION: u64 = 720;
@@ -75,12 +75,10 @@ pub(crate) fn connect(rooms: &[impl AsRef<str>], sets: u64, data: &[u8]) -> u64 
     SESSION + ROOM + text(data.len()) + join(rooms, sets, rooms.len() + 1)
 }
 
-/// Extending or pinning an event cannot be rejected, so its publish sets that memory aside. The
-/// result is in units of one pin. From level 10 on, the namespace reserves the pins instead.
-pub(crate) fn deposit(has_rule: bool, has_new_share: bool, pins: usize) -> u16 {
-    let indexes = u64::from(has_rule) + u64::from(pins > 0);
-    let bytes = INDEXED * indexes + ACCOUNT * u64::from(has_rule && has_new_share);
-    u16::try_from(bytes.div_ceil(PIN) + pins as u64).unwrap_or(u16::MAX)
+/// Extending an event cannot be rejected, so its publish sets that memory aside. The result is in
+/// units of one pin.
+pub(crate) fn deposit(has_new_share: bool) -> u16 {
+    (INDEXED + ACCOUNT * u64::from(has_new_share)).div_ceil(PIN) as u16
 }
 
 /// The most that `count` pins cost, if there are so many events to pin.

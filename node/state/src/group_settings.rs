@@ -19,15 +19,14 @@
 //!   instead of the event of a current rule.
 
 use std::ops::Deref;
-use std::sync::Arc;
 
 use roomcast_proto::command::{self, MemoryLimit};
 
-use crate::features::Feature;
 use crate::format::{Decoded, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::invariant::{Checked, ensure};
 use crate::log::LogHead;
-use crate::public;
+use crate::old_rules::OldRule;
+
 use crate::settings::{RoomRules, Settings, read_grace_ms, read_settings, write_settings};
 
 /// The most periods that run at once. A further one ends the oldest. Part of the format.
@@ -61,8 +60,7 @@ pub struct GraceStatus {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GroupSettings {
     current: Settings,
-    /// The same settings, for applications to borrow.
-    public: Arc<public::Settings>,
+
     /// The running grace periods, oldest first.
     periods: Vec<Period>,
     /// The limit that a leader has last written.
@@ -80,15 +78,10 @@ impl Deref for GroupSettings {
 impl GroupSettings {
     pub(crate) fn new(current: Settings) -> Self {
         Self {
-            public: Arc::new((&current).into()),
             current,
             periods: Vec::new(),
             memory_limit: None,
         }
-    }
-
-    pub(crate) fn public(&self) -> &public::Settings {
-        &self.public
     }
 
     /// Iterates over the settings of the running grace periods.
@@ -105,11 +98,8 @@ impl GroupSettings {
     }
 
     /// Returns the settings that a proposal would put into effect.
-    pub(crate) fn merged(&self, proposed: &command::Settings, log: &LogHead) -> Settings {
-        self.current
-            .clone()
-            .with(proposed)
-            .limited_to(log.features())
+    pub(crate) fn merged(&self, proposed: &command::Settings) -> Settings {
+        self.current.clone().with(proposed)
     }
 
     /// Puts settings into effect in the log's last entry, at a log time. It begins a grace period
@@ -121,9 +111,8 @@ impl GroupSettings {
         log: &LogHead,
         now_us: u64,
     ) {
-        let mut former = self.current.clone();
-        self.amend(|current| *current = settings);
-        if !log.has(Feature::Grace) {
+        let mut former = std::mem::replace(&mut self.current, settings);
+        if log.replays(OldRule::NoGracePeriods) {
             return;
         }
         // The current value decides the length of every period, and snapshots omit this one.
@@ -138,11 +127,6 @@ impl GroupSettings {
         periods.retain(|period| self.current.retains_less_than(&period.settings));
         periods.drain(..periods.len().saturating_sub(PERIODS_MAX));
         self.end_due_periods(now_us);
-    }
-
-    fn amend(&mut self, change: impl FnOnce(&mut Settings)) {
-        change(&mut self.current);
-        self.public = Arc::new((&self.current).into());
     }
 
     /// Returns whether a period has ended. The namespaces must then be reconfigured.
@@ -174,12 +158,8 @@ impl GroupSettings {
         self.periods == other.periods
     }
 
-    /// Checks that each period is needed, and that applications see the current settings.
+    /// Checks that each period is needed.
     pub(crate) fn check(&self) -> Checked {
-        ensure!(
-            *self.public == (&self.current).into(),
-            "the public settings are outdated"
-        );
         ensure!(
             self.periods.len() <= PERIODS_MAX
                 && self.periods.is_sorted_by_key(|period| period.index),
@@ -207,8 +187,7 @@ impl GroupSettings {
     }
 
     pub(crate) fn read_room_rules(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
-        let rules = RoomRules::read(from)?;
-        self.amend(|current| current.room_rules = rules);
+        self.current.room_rules = RoomRules::read(from)?;
         Ok(())
     }
 
@@ -221,7 +200,7 @@ impl GroupSettings {
         Ok(())
     }
 
-    /// Writes the fields that the limit has with `Feature::MemoryBudgets`.
+    /// Writes the limit's fields for the budget of sessions.
     pub(crate) fn write_memory_budgets(&self, out: &mut ValueWriter) {
         if let Some(limit) = &self.memory_limit {
             out.int(limit.own_session_bytes);
@@ -250,8 +229,7 @@ impl GroupSettings {
     }
 
     pub(crate) fn read_grace(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
-        let grace_ms = read_grace_ms(from)?;
-        self.amend(|current| current.retention_grace_ms = grace_ms);
+        self.current.retention_grace_ms = read_grace_ms(from)?;
         for _ in 0..from.int_up_to(PERIODS_MAX as u64, "grace period")? {
             self.periods.push(Period {
                 settings: Settings::get(from)?,

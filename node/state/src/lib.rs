@@ -1,11 +1,12 @@
 //! The replicated state machine of one Raft group.
 //!
 //! `group` has [`GroupState`], which applies an entry by calling the components. Start there.
+//! Every read is a method of its [`StateView`].
 //!
 //! Each component has private fields, keeps its own indexes and backlog, encodes itself, and has a
 //! `check` of its invariants:
 //!
-//! - `log`: the position, time, epoch and features of the log.
+//! - `log`: the position, time, epoch and feature level of the log.
 //! - `group_settings`: the current settings, and the former ones of grace periods.
 //! - `producers`: the nodes that write to the log, and the sessions that they own.
 //! - `sessions`: sessions and durable subscribers.
@@ -16,13 +17,14 @@
 //! The components build on these modules:
 //!
 //! - `features`, `format`: feature levels, and the encoding of snapshots and messages.
+//! - `old_rules`: the rules of the levels that are only replayed.
 //! - `settings`, `effects`: the values that go into apply, and those that come out.
 //! - `work`: counts the work of an entry.
 //! - `footprint`, `memory`: the memory that each item counts for, and the growth that fits.
 //! - `collections`, `eviction`: persistent collections, and the queue that evicts fairly.
 //! - `invariant`: the result of a check.
 //!
-//! `public` has the forms in which applications see events and settings.
+//! `public` has the form in which applications see events.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
 //! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply_entry`]
@@ -50,6 +52,7 @@ mod invariant;
 mod log;
 mod memory;
 mod namespaces;
+mod old_rules;
 mod producers;
 pub mod public;
 mod records;
@@ -67,24 +70,24 @@ pub use effects::{
     AckRequest, Effect, Event, ExpiredSession, JoinOutcome, OpResult, RecentRequests, Recipients,
     Refusal, ResumeRefusal, Source, SubscriberLimit, Verdict, WindowCuts,
 };
-pub use features::{COMMAND_VERSION, FEATURE_LEVEL, Feature, Features, SERVED_LEVEL_MIN};
+pub use features::{COMMAND_VERSION, FEATURE_LEVEL, SERVED_LEVEL_MIN};
 pub use fences::{FENCE_PATTERNS_MAX, Fence, FenceConflict, Fences, NamespaceStatus, SplitOrigin};
 pub use format::SnapshotError;
 pub use group::{
     ACKNOWLEDGE_EXCEPT_MAX, AFTER_KEYS_MAX, AppliedEntry, ApplyError, Counts, Fate, FollowCursor,
     FollowItem, FollowPage, FollowQuery, GroupState, HistoryFrom, HistoryPage, KEY_BYTES_MAX,
     MembersPage, MembersQuery, NamespaceCounts, NamespaceMemory, Owed, Payload, SERVER_TARGETS_MAX,
-    TARGETS_MAX, queries, thin,
+    StateView, TARGETS_MAX, queries, thin,
 };
 pub use group_settings::GraceStatus;
 pub use log::{BUCKET_COUNT, GivenNode, bucket_of, default_table};
-#[doc(hidden)]
 pub use memory::{MemoryDemand, StateBytes};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use retention::Removals;
 pub use sessions::{
     DeliveryFailures, Member, Presence, Removal, RemovalCause, ReplayPoint, Session, Status,
 };
-#[doc(hidden)]
-pub use settings::is_namespace_pattern;
-pub use settings::{CrowdPolicy, RetentionOverride, RetentionOverrides, RoomRules, Settings};
+
+pub use settings::{
+    CrowdPolicy, RetentionOverride, RetentionOverrides, RoomRules, Settings, is_namespace_pattern,
+};

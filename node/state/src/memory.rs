@@ -1,7 +1,7 @@
 //! Decides which growth the state has memory for.
 //!
 //! The state has two budgets. One is for sessions, and for the rooms and namespaces that they are
-//! in. The other is for events and everything else. Below level 10, there is only one budget.
+//! in. The other is for events and everything else.
 //!
 //! - **Events leave an eighth of the capacity free**, so that clients can connect.
 //! - **Each budget has at least an eighth of the capacity**, whatever the other one holds. Clients
@@ -64,8 +64,7 @@ const NAMESPACE_HEADROOM: u64 = 112_000;
 /// events. Part of the format.
 const OVERDRAFT_DIVISOR: u64 = 32;
 
-/// Revocations may exceed the capacity by this fraction. Below level 10, so may small events. Part
-/// of the format.
+/// Revocations may exceed the capacity by this fraction. Part of the format.
 const EXCESS_DIVISOR: u64 = 8;
 
 /// The largest growth that counts as a small event. Part of the format.
@@ -116,7 +115,6 @@ impl MemoryDemand {
                 ..MemoryLimit::default()
             },
             own: StateBytes::default(),
-            is_divided: true,
         };
         let heaviest = NamespaceHolding {
             footprint: Footprint {
@@ -144,8 +142,6 @@ pub(crate) enum Growth {
 pub(crate) struct MemoryUse {
     pub(crate) limit: MemoryLimit,
     pub(crate) own: StateBytes,
-    /// Whether events and sessions have separate budgets.
-    pub(crate) is_divided: bool,
 }
 
 /// What a namespace holds.
@@ -225,16 +221,6 @@ impl MemoryUse {
     /// out the light owners. It must not refill them either: if this group has used them, the
     /// others may have done so too, and the measurement does not show that yet.
     pub(crate) fn adjusted_limit(self, previous: Option<Self>) -> MemoryLimit {
-        if !self.is_divided {
-            let all = self.undivided();
-            return MemoryLimit {
-                own_bytes: all.adjusted_measurement(all.reserve()),
-                own_session_bytes: 0,
-                other_session_bytes: 0,
-                groups: 0,
-                ..self.limit
-            };
-        }
         let adjusted = |budget: fn(Self) -> Budget, protected: u64| {
             let left = previous.map_or(u64::MAX, |previous| budget(previous).free());
             budget(self).adjusted_measurement(protected.min(left))
@@ -287,7 +273,7 @@ impl MemoryUse {
         let capacity = budget.capacity;
         let free = budget.free().saturating_sub(bytes);
         // The group will assume this growth of its rivals too, which must not take the reserve.
-        let assumed = bytes.saturating_mul(budget.rivals * u64::from(self.is_divided));
+        let assumed = bytes.saturating_mul(budget.rivals);
         if bytes == 0 || free.saturating_sub(assumed) > capacity / 2 {
             return true;
         }
@@ -302,8 +288,8 @@ impl MemoryUse {
         // Many light owners together can use up the reserve, so the smallest growth stops last.
         let headroom = HEADROOM_FACTOR * bytes + holding.map_or(NAMESPACE_HEADROOM, |_| 0);
         let kept = match growth {
-            Growth::Sessions(_) if self.is_divided => capacity / SMALL_SESSIONS_DIVISOR,
-            _ => 0,
+            Growth::Sessions(_) => capacity / SMALL_SESSIONS_DIVISOR,
+            Growth::Events(_) => 0,
         };
         let is_small =
             holding.map_or(0, |holding| holding.of_session) + bytes <= SMALL_SESSION_BYTES;
@@ -325,12 +311,7 @@ impl MemoryUse {
             return false;
         };
         let budget = self.events();
-        let left = match self.is_divided {
-            true => self.events_with_overdraft().free(),
-            false => (budget.capacity)
-                .saturating_add(budget.capacity / EXCESS_DIVISOR)
-                .saturating_sub(self.used()),
-        };
+        let left = self.events_with_overdraft().free();
         let own = held.saturating_sub(footprint::NAMESPACE) + bytes;
         own <= (budget.capacity / LIGHT_DIVISOR).min(left / HEADROOM_FACTOR)
     }
@@ -346,7 +327,7 @@ impl MemoryUse {
     }
 
     fn undivided(self) -> Budget {
-        let groups = u64::from(self.limit.groups) * u64::from(self.is_divided);
+        let groups = u64::from(self.limit.groups);
         Budget {
             capacity: self.limit.capacity,
             own: self.own.total,
@@ -357,9 +338,6 @@ impl MemoryUse {
     }
 
     fn events(self) -> Budget {
-        if !self.is_divided {
-            return self.undivided();
-        }
         let mut budget = self.events_with_overdraft();
         budget.capacity -= budget.capacity / OVERDRAFT_DIVISOR;
         budget
@@ -380,9 +358,7 @@ impl MemoryUse {
 
     fn sessions(self) -> Budget {
         let all = self.undivided();
-        if !self.is_divided {
-            return all;
-        }
+
         let guaranteed = all.capacity / GUARANTEE_DIVISOR;
         let events = self.used().saturating_sub(self.used_by_sessions());
         Budget {

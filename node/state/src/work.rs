@@ -4,7 +4,7 @@
 //! reached [`ENTRY_WORK_MAX`]. The backlog stops after it has spent its [`Allowance`]. What a step
 //! adds to each of them is part of the format, because it decides where all replicas stop.
 
-use crate::features::{Feature, Features};
+use crate::old_rules::{Level, OldRule};
 
 /// The allowance of an entry that is not a batch. One unit is about the cost of ending one room
 /// membership. Part of the format.
@@ -44,23 +44,34 @@ pub(crate) struct WorkMeter {
     counted: usize,
     /// What timers and the backlog may still do.
     pub(crate) backlog: Allowance,
+    /// [`OldRule::UnslicedBacklog`], if the entry began with it. It outlasts a raise in that entry.
+    old_rule: Option<OldRule>,
 }
 
 impl WorkMeter {
     pub(crate) const UNLIMITED: Self = Self {
         counted: 0,
         backlog: Allowance::UNLIMITED,
+        old_rule: None,
     };
 
     /// Returns the meter of an entry. `operations` is the size of its batch, if it is one.
-    pub(crate) fn of_entry(features: Features, operations: Option<usize>) -> Self {
-        if !features.has(Feature::Slices) {
-            return Self::UNLIMITED;
+    pub(crate) fn of_entry(level: Level, operations: Option<usize>) -> Self {
+        if let old_rule @ Some(_) = level.replayed(OldRule::UnslicedBacklog) {
+            return Self {
+                old_rule,
+                ..Self::UNLIMITED
+            };
         }
+        let work = operations.map_or(SLICE_WORK, |count| BATCH_WORK + OPERATION_WORK * count);
         Self {
-            counted: 0,
-            backlog: Allowance::of_entry(operations),
+            backlog: Allowance::new(work.min(SLICE_WORK)),
+            ..Self::default()
         }
+    }
+
+    pub(crate) fn replays(&self, rule: OldRule) -> bool {
+        self.old_rule == Some(rule)
     }
 
     /// Discards the count, so that due timers cannot keep a batch from advancing.
@@ -76,22 +87,21 @@ impl WorkMeter {
         self.counted
     }
 
-    /// Counts pins that were added or removed. They use the backlog's allowance too, except below
-    /// `Feature::Slices`, where early drops already had an allowance that did not include them.
+    /// Counts pins that were added or removed. They use the backlog's allowance too.
     pub(crate) fn count_pins(&mut self, pins: usize) {
         self.counted += pins;
-        if self.backlog.is_sliced {
-            self.backlog.spend(pins);
+        if self.replays(OldRule::UnslicedBacklog) {
+            return;
         }
+        self.backlog.spend(pins);
     }
 
     /// Returns what operations may still do.
-    pub(crate) fn for_operations(&self, features: Features) -> Allowance {
-        if !features.has(Feature::BoundedEntries) {
+    pub(crate) fn for_operations(&self, level: Level) -> Allowance {
+        if level.replays(OldRule::UnboundedEntries) {
             return Allowance::UNLIMITED;
         }
-        self.backlog
-            .with_units(ENTRY_WORK_MAX.saturating_sub(self.counted))
+        Allowance::new(ENTRY_WORK_MAX.saturating_sub(self.counted))
     }
 }
 
@@ -101,34 +111,13 @@ pub(crate) struct Allowance {
     units: usize,
     /// The work done. The last step may have taken more than was left.
     pub(crate) spent: usize,
-    /// False below the feature level of slices.
-    pub(crate) is_sliced: bool,
 }
 
 impl Allowance {
-    pub(crate) const UNLIMITED: Self = Self {
-        units: usize::MAX,
-        spent: 0,
-        is_sliced: false,
-    };
+    pub(crate) const UNLIMITED: Self = Self::new(usize::MAX);
 
-    /// Returns the allowance of an entry. `operations` is the size of its batch, if it is one.
-    fn of_entry(operations: Option<usize>) -> Self {
-        let work = operations.map_or(SLICE_WORK, |count| BATCH_WORK + OPERATION_WORK * count);
-        Self {
-            units: work.min(SLICE_WORK),
-            spent: 0,
-            is_sliced: true,
-        }
-    }
-
-    /// Returns a separate allowance under the same rules.
-    pub(crate) fn with_units(self, units: usize) -> Self {
-        Self {
-            units,
-            spent: 0,
-            ..self
-        }
+    pub(crate) const fn new(units: usize) -> Self {
+        Self { units, spent: 0 }
     }
 
     /// Starts the next kind of backlog, which the earlier kinds must not starve.
@@ -151,17 +140,14 @@ impl Allowance {
 
     /// Returns the allowance for one turn of a namespace with so many durable subscribers.
     pub(crate) fn of_turn(subscribers: usize) -> Self {
-        Self::of_entry(None).with_units(TURN_WORK.div_ceil(1 + subscribers / TURN_SUBSCRIBERS))
+        Self::new(TURN_WORK.div_ceil(1 + subscribers / TURN_SUBSCRIBERS))
     }
 
-    /// Takes out the allowance for one namespace's turn. [`Self::refund`] puts the rest back.
-    pub(crate) fn take_turn(&mut self, subscribers: usize) -> Self {
-        let work = match self.is_sliced {
-            true => self.units.min(Self::of_turn(subscribers).units),
-            false => self.units,
-        };
+    /// Takes out up to so many units for one namespace's turn. [`Self::refund`] puts the rest back.
+    pub(crate) fn take_turn(&mut self, units: usize) -> Self {
+        let work = self.units.min(units);
         self.spend(work);
-        self.with_units(work)
+        Self::new(work)
     }
 
     /// Ends a turn early, without counting the rest as spent.

@@ -2,6 +2,7 @@
 //!
 //! - `api`: the public API matches its listing.
 //! - `layers`: modules import only from lower layers.
+//! - `levels`: only apply and the snapshot readers know an old feature level.
 //! - `maps`: the maps of `.ci/` and `cluster-tests/` are complete.
 //! - `names`: no two shared types of the server have the same name.
 //! - `pages`: the names and links in the manual exist.
@@ -14,6 +15,7 @@
 
 mod api;
 mod layers;
+mod levels;
 mod maps;
 mod names;
 mod pages;

@@ -7,7 +7,7 @@ use roomcast_platform::memory::Memory;
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::Config;
 use roomcast_raft::peers::{Outside, PeerAddress};
-use roomcast_state::{FEATURE_LEVEL, GroupState, Settings};
+use roomcast_state::{FEATURE_LEVEL, Settings, StateView};
 
 use super::startup::Startup;
 use crate::group::Group;
@@ -45,7 +45,7 @@ impl Group {
     /// # Panics
     /// On a gateway.
     #[must_use]
-    pub fn view(&self) -> GroupState {
+    pub fn view(&self) -> StateView {
         self.replica.whole_view().expect("the node is a member")
     }
 }

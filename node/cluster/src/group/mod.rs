@@ -261,9 +261,9 @@ impl Group {
         self.queries.run_for(namespace, query, Wait::Limited).await
     }
 
-    /// The features that all nodes are known to support.
-    pub fn features(&self) -> roomcast_state::Features {
-        self.replica.header().features
+    /// The feature level that all nodes are known to support.
+    pub fn feature_level(&self) -> u32 {
+        self.replica.header().feature_level
     }
 
     /// Reads the cluster settings without waiting for apply.

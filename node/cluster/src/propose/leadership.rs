@@ -25,7 +25,7 @@ use roomcast_proto::command::{
 };
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
-use roomcast_state::{GroupState, SERVED_LEVEL_MIN};
+use roomcast_state::{SERVED_LEVEL_MIN, StateView};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId};
 use tokio::sync::{MutexGuard, Notify, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
@@ -335,7 +335,7 @@ impl Leadership {
 
     /// Stamps commands, appends them and returns the last index. The caller holds the lock `order`.
     async fn append(&self, term: u64, commands: &[&Bytes]) -> Result<u64, ProposeError> {
-        let is_open = self.replica.read(GroupState::is_served) && self.missing_epoch().is_none();
+        let is_open = self.replica.read(StateView::is_served) && self.missing_epoch().is_none();
         if !is_open && !commands.iter().all(|it| opens_log(it)) {
             return Err(ProposeError::NotLeader(None));
         }
@@ -407,7 +407,7 @@ impl Leadership {
     async fn run_slices(&self) {
         loop {
             self.backlog.notified().await;
-            while self.replica.read(GroupState::has_backlog) {
+            while self.replica.read(StateView::has_backlog) {
                 let (began, applied) = (Instant::now(), self.replica.next_tick());
                 if self.propose(&encode_tick()).await.is_err()
                     || timeout(REPEAT_AFTER, applied).await.is_err()
@@ -442,10 +442,10 @@ impl Leadership {
             }
             self.leads.notify_one();
             self.admission.expire_grants();
-            if self.replica.read(GroupState::has_backlog) {
+            if self.replica.read(StateView::has_backlog) {
                 self.backlog.notify_one();
             }
-            let known = self.replica.read(GroupState::memory_limit);
+            let known = self.replica.read(StateView::memory_limit);
             if limited.is_none_or(|(replaced, at)| replaced != known || now >= at + REPEAT_AFTER)
                 && let Some(limit) = self.memory_limit()
                 && self
@@ -531,7 +531,7 @@ impl Leadership {
         }
         let members = self.consensus.members().into_iter();
         let mut capacities: Capacities = members.map(|member| (member.id, None)).collect();
-        for (node, incarnation) in self.replica.read(GroupState::producer_incarnations) {
+        for (node, incarnation) in self.replica.read(StateView::producer_incarnations) {
             match self.lease_table.lock().capacity(incarnation) {
                 Some(0) => None,
                 capacity => capacities.insert(node, capacity),

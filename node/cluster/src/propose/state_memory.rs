@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use roomcast_proto::command::MemoryLimit;
-use roomcast_state::{GroupState, StateBytes};
+use roomcast_state::{StateBytes, StateView};
 use roomcast_types::ids::NodeId;
 
 /// The bytes that each node has for the state. `None` means that a node has not reported.
@@ -18,7 +18,7 @@ pub(super) type Capacities = BTreeMap<NodeId, Option<u64>>;
 /// Returns a new limit if that of `state` is out of date. `others` has the memory of each other
 /// group.
 pub(super) fn due_limit(
-    state: &GroupState,
+    state: &StateView,
     capacities: &Capacities,
     others: &[StateBytes],
 ) -> Option<MemoryLimit> {
@@ -46,6 +46,7 @@ pub(super) fn due_limit(
 #[cfg(test)]
 mod tests {
     use roomcast_proto::command::{Founding, command::Body};
+    use roomcast_state::GroupState;
 
     use super::*;
     use crate::propose::encode;

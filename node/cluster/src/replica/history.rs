@@ -40,7 +40,7 @@ use roomcast_platform::metrics;
 use roomcast_proto::command::{Op, op::Kind};
 use roomcast_proto::peer::LoggedEvent;
 use roomcast_raft::Consensus;
-use roomcast_state::{Event, GroupState};
+use roomcast_state::{Event, StateView};
 use roomcast_types::ids::{GroupId, Position};
 use roomcast_types::limits::{PAGE_BYTES_MAX, READ_WAIT_DEADLINE};
 use tokio::sync::OnceCell;
@@ -100,7 +100,7 @@ impl Read {
         replica.with_state(|state| Some(self.cut_to_page(state.whole()?)))
     }
 
-    fn cut_to_page(&mut self, state: &GroupState) -> usize {
+    fn cut_to_page(&mut self, state: &StateView) -> usize {
         let (mut bytes, mut count) = (0, 0);
         for position in &self.positions {
             // The log can still have an event that the state has just dropped. Its size is

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use roomcast_state::queries::{ActiveTopics, Stream, StreamActivity};
-use roomcast_state::{AppliedEntry, FollowCursor, GroupState};
+use roomcast_state::{AppliedEntry, FollowCursor, StateView};
 use tokio::sync::oneshot;
 
 /// The idle streams of one group.
@@ -97,7 +97,7 @@ impl IdleStreams {
     }
 
     /// Wakes the streams that the entry concerns which `state` has just applied.
-    pub(super) fn applied(&mut self, state: &GroupState, entry: &AppliedEntry) {
+    pub(super) fn applied(&mut self, state: &StateView, entry: &AppliedEntry) {
         let Some(through) = self.through else {
             return;
         };
@@ -141,6 +141,7 @@ impl IdleStreams {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_state::GroupState;
     use roomcast_state::queries::StreamFrom;
     use roomcast_types::ids::Position;
 

@@ -10,7 +10,7 @@
 
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::probe;
-use roomcast_state::GroupState;
+use roomcast_state::StateView;
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub(crate) struct Migration(watch::Sender<Stage>);
 
 impl Migration {
     /// Follows an applied entry.
-    pub(super) fn applied(&self, state: &GroupState) {
+    pub(super) fn applied(&self, state: &StateView) {
         let stage = *self.0.borrow();
         if state.is_outdated() {
             probe!("old entry replayed");
@@ -41,7 +41,7 @@ impl Migration {
     }
 
     /// Follows a snapshot, which is already on disk.
-    pub(super) fn restored(&self, state: &GroupState) {
+    pub(super) fn restored(&self, state: &StateView) {
         probe!("old snapshot read", state.is_outdated());
         self.0.send_replace(match state.is_outdated() {
             true => Stage::Replaying,
@@ -79,6 +79,7 @@ impl Migration {
 mod tests {
     use futures_util::FutureExt;
     use roomcast_proto::command::{Command, Founding, RaiseLevel, command::Body};
+    use roomcast_state::GroupState;
     use roomcast_state::{COMMAND_VERSION, SERVED_LEVEL_MIN};
 
     use super::*;

@@ -4,7 +4,7 @@
 //! gateway receives the effects from another replica, and passes them on in the same way.
 //!
 //! - `whole`: access to the whole state, which a gateway cannot obtain.
-//! - `header`: the settings, features and fences, for reads that do not wait for apply.
+//! - `header`: the settings, level and fences, for reads that do not wait for apply.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
 //! - `copy_memory`: bounds the sessions that a gateway holds.
@@ -46,7 +46,9 @@ use roomcast_proto::command::op::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_raft::{Committed, EffectsApplied, FrozenState, RestoreError, StateMachine};
 use roomcast_state::thin::{LocalState, Page};
-use roomcast_state::{AppliedEntry, Effect, GroupState, RecentRequests, StateBytes, WindowCuts};
+use roomcast_state::{
+    AppliedEntry, Effect, GroupState, RecentRequests, StateBytes, StateView, WindowCuts,
+};
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use tokio::sync::futures::Notified;
 use tokio::sync::{Mutex, Notify, mpsc, watch};
@@ -306,7 +308,7 @@ impl Replica {
 
     /// An immutable view of the whole state, or `None` on a gateway. It is cheap to take and
     /// to hold.
-    pub fn whole_view(&self) -> Option<GroupState> {
+    pub fn whole_view(&self) -> Option<StateView> {
         self.state.read().whole().cloned()
     }
 
@@ -316,7 +318,7 @@ impl Replica {
         at(&self.state.read())
     }
 
-    /// Reads the settings, features and fences. The caller must not read the state meanwhile.
+    /// Reads the settings, level and fences. The caller must not read the state meanwhile.
     pub(crate) fn header(&self) -> RwLockReadGuard<'_, HeaderCopy> {
         self.header.read()
     }
@@ -537,7 +539,7 @@ impl StateMachine for Replica {
     }
 }
 
-struct Frozen(GroupState);
+struct Frozen(StateView);
 
 impl FrozenState for Frozen {
     fn encode(&self) -> Bytes {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use roomcast_platform::edge::tuned;
 use roomcast_state::thin::{Header, Router, Update};
-use roomcast_state::{AppliedEntry, GroupState};
+use roomcast_state::{AppliedEntry, StateView};
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::sync::watch;
@@ -79,7 +79,7 @@ impl Updates {
     }
 
     /// Stores the updates of the entry that `state` has just applied, and wakes their feeds.
-    pub(crate) fn applied(&self, state: &GroupState, entry: &AppliedEntry) {
+    pub(crate) fn applied(&self, state: &StateView, entry: &AppliedEntry) {
         let (inner, index) = (&mut *self.0.lock(), state.position().index);
         inner.applied = index;
         // The newest updates stay even if they alone exceed the limit.
@@ -100,7 +100,7 @@ impl Updates {
 
     /// Starts again after a snapshot has replaced the state. Returns the former updates, which the
     /// caller frees.
-    pub(crate) fn restored(&self, state: &GroupState) -> Router {
+    pub(crate) fn restored(&self, state: &StateView) -> Router {
         let inner = &mut *self.0.lock();
         inner.applied = state.position().index;
         inner.header_changed = inner.applied;

@@ -4,7 +4,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use roomcast_state::GroupState;
+use roomcast_state::StateView;
 use roomcast_state::thin::SettingOrigin;
 
 use super::Replica;
@@ -24,15 +24,15 @@ impl Replica {
 
 impl WholeReplica {
     /// Reads the state while blocking apply.
-    pub fn read<T>(&self, at: impl FnOnce(&GroupState) -> T) -> T {
+    pub fn read<T>(&self, at: impl FnOnce(&StateView) -> T) -> T {
         let state = self.state.read();
         at(state.whole().expect("a member rejects pages of effects"))
     }
 
     /// Returns an immutable view of the state. It is cheap to take and to hold.
     #[must_use]
-    pub fn view(&self) -> GroupState {
-        self.read(GroupState::clone)
+    pub fn view(&self) -> StateView {
+        self.read(StateView::clone)
     }
 
     /// Makes the backfill look for missing entries again. Call it after purged entries were removed
@@ -42,7 +42,7 @@ impl WholeReplica {
     }
 
     /// Returns a view, and the origins of its settings.
-    pub(crate) fn view_with_origins(&self) -> (GroupState, Vec<SettingOrigin>) {
+    pub(crate) fn view_with_origins(&self) -> (StateView, Vec<SettingOrigin>) {
         self.read(|state| (state.clone(), self.changes.origins()))
     }
 }
@@ -58,6 +58,7 @@ impl Deref for WholeReplica {
 #[cfg(test)]
 mod tests {
     use roomcast_raft::StateMachine;
+    use roomcast_state::GroupState;
     use roomcast_state::thin::Page;
 
     use super::*;

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge;
 use roomcast_proto::command::{Configure, Settings, command::Body};
-use roomcast_state::{GroupState, Removals};
+use roomcast_state::{Removals, StateView};
 use roomcast_types::ids::{GroupId, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ pub struct GraceSummary {
 }
 
 impl GraceSummary {
-    fn of(state: &GroupState) -> Self {
+    fn of(state: &StateView) -> Self {
         let Some(grace) = state.grace() else {
             return Self::default();
         };
@@ -155,7 +155,7 @@ fn check_current(local: &LocalGroups) -> Result<(), String> {
     Ok(())
 }
 
-fn view(group: &Group) -> Result<GroupState, String> {
+fn view(group: &Group) -> Result<StateView, String> {
     let view = group.replica.whole_view();
     view.ok_or_else(|| "a gateway holds no events".to_owned())
 }

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use roomcast_platform::edge;
 use roomcast_platform::memory::Reservation;
 use roomcast_proto::command::{Acknowledge, op::Kind};
-use roomcast_state::GroupState;
 use roomcast_state::queries::{NamespaceUsage, WholeState};
+use roomcast_state::{GroupState, StateView};
 use roomcast_types::limits;
 use roomcast_types::units::show_mebibytes;
 use tokio::sync::oneshot;
@@ -30,13 +30,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const ENCODED_DIVISOR: u64 = 4;
 
 /// The pinned states, shared with the task that reclaims log files.
-pub(crate) type PinnedStates = Arc<Mutex<Option<Vec<GroupState>>>>;
+pub(crate) type PinnedStates = Arc<Mutex<Option<Vec<StateView>>>>;
 
 /// The states of all groups at one moment. Their events stay readable until this is dropped.
 #[derive(Debug)]
 pub struct PinnedEvents {
     /// Indexed by group id.
-    pub views: Vec<GroupState>,
+    pub views: Vec<StateView>,
     pinned: PinnedStates,
     /// The memory of the states that a gateway has fetched.
     memory: Option<Reservation>,
@@ -115,11 +115,13 @@ async fn reserve_states(local: &LocalGroups) -> Result<Option<Reservation>, Stri
 }
 
 /// Fetches a group's whole state for a gateway, which holds it only during the backup.
-async fn fetch_state(group: &Group) -> Result<GroupState, String> {
+async fn fetch_state(group: &Group) -> Result<StateView, String> {
     let (_, state) = group.query(WholeState).await.map_err(|it| it.to_string())?;
     let decoded = edge::spawn_blocking(move || GroupState::decode(&state)).await;
     let decoded = decoded.map_err(|error| error.to_string())?;
-    decoded.map_err(|error| error.to_string())
+    decoded
+        .map(StateView::from)
+        .map_err(|error| error.to_string())
 }
 
 /// Waits until this node has applied everything that is committed now, in every group.

@@ -28,7 +28,7 @@ pub(crate) async fn run(local: Arc<LocalGroups>, balancer: Arc<LeaderBalancer>) 
     let mut has_warned = false;
     loop {
         for group in &local.groups {
-            let level = group.features().level();
+            let level = group.feature_level();
             if level > local.supported_level && !has_warned {
                 has_warned = true;
                 tracing::warn!(

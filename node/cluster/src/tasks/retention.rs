@@ -15,7 +15,7 @@ use bytes::Bytes;
 use roomcast_platform::edge;
 use roomcast_proto::kept;
 use roomcast_raft::{Consensus, Part, RetainedHistory, SnapshotError};
-use roomcast_state::GroupState;
+use roomcast_state::StateView;
 use roomcast_types::ids::GroupId;
 use roomcast_types::limits;
 
@@ -253,18 +253,18 @@ fn every_bytes(replicas: &[WholeReplica]) -> u64 {
 /// The entries that the event history needs. Entries newer than a view are always needed.
 #[derive(Default)]
 struct Needed {
-    now: Vec<GroupState>,
+    now: Vec<StateView>,
     /// An applied index of each group that its view includes. A view's own position omits the
     /// entries without a command, with which the log of a quiet group can end.
     applied: Vec<u64>,
     /// The states that a backup has pinned: either none, or one per group.
-    pinned: Vec<GroupState>,
+    pinned: Vec<StateView>,
 }
 
 impl RetainedHistory for Needed {
     fn first(&self, group: GroupId) -> u64 {
         let pinned = self.pinned.get(group as usize);
-        let pinned = pinned.and_then(GroupState::first_needed_index);
+        let pinned = pinned.and_then(StateView::first_needed_index);
         let view = self.now.get(group as usize);
         let first = view.map_or(0, |view| {
             let unjudged = view.position().index + 1;
@@ -343,6 +343,7 @@ mod tests {
         op::Kind,
     };
     use roomcast_state::COMMAND_VERSION;
+    use roomcast_state::GroupState;
 
     use super::*;
 
@@ -418,7 +419,7 @@ mod tests {
     }
 
     /// A group with one event, and the same group after it retains none.
-    fn before_and_after() -> (GroupState, GroupState) {
+    fn before_and_after() -> (StateView, StateView) {
         let mut state = GroupState::new();
         let mut apply = |index, body| {
             let command = Command {
@@ -427,7 +428,7 @@ mod tests {
                 ..Command::default()
             };
             state.apply_command(index, &command).unwrap();
-            state.clone()
+            StateView::clone(&state)
         };
         apply(1, Body::Founding(Founding::default()));
         let (node_id, incarnation) = (1, 10);

@@ -138,7 +138,7 @@ async fn preview_settings(
         Err(reason) if own => return Err(AdminError::Unavailable(reason).into()),
         Err(reason) => delegate(cluster, PREVIEW_SETTINGS_PATH, json!(request), reason).await?,
     };
-    let levels = cluster.groups().iter().map(|it| it.features().level());
+    let levels = cluster.groups().iter().map(|it| it.feature_level());
     let given = cluster.given_settings().into_iter();
     Ok(Json(SettingsPreview {
         ok: true,

@@ -134,7 +134,7 @@ async fn status_response(
         namespace,
         feature_level: diagnostics.and_then(|diagnostics| {
             let groups = diagnostics.cluster().ok()?.groups().iter();
-            groups.map(|group| group.features().level()).max()
+            groups.map(|group| group.feature_level()).max()
         }),
     }
 }

@@ -21,7 +21,6 @@ pub use self::revocations::{RevocationExtent, Revoked};
 pub use self::room_grant::RoomGrant;
 pub(crate) use self::token::{Token, token_id, truncate};
 use crate::effects::Refusal;
-use crate::features::Feature;
 use crate::fences::{Fence, FenceConflict, Fences, Patterns, SplitOrigin};
 use crate::footprint;
 use crate::format::{Decoded, ValueReader, ValueWriter, Wire};
@@ -61,21 +60,17 @@ impl AccessControl {
     /// Returns the token metadata to store with a session, or rejects a revoked token.
     pub(crate) fn check_token(
         &self,
-        log: &LogHead,
         identity: Option<&str>,
         token: Option<&command::Token>,
     ) -> Result<Option<Box<Token>>, Refusal> {
-        let Some(token) = token.filter(|_| log.has(Feature::Permissions)) else {
+        let Some(token) = token else {
             return Ok(None);
         };
         let subject = token_id(&token.subject);
         let has_subject = !subject.is_empty() && identity != Some(&*subject);
-        let lead_s = match log.has(Feature::TokenEnds) {
-            true => token.lead_s,
-            false => 0,
-        };
+        let lead_s = token.lead_s;
         let token = Token {
-            subject: (has_subject && log.has(Feature::TokenSubjects)).then_some(subject),
+            subject: has_subject.then_some(subject),
             ..Token::new(token)
         };
         if self.revocations.covers(identity, &token, lead_s) {
@@ -97,13 +92,14 @@ impl AccessControl {
         work: &mut WorkMeter,
     ) -> Result<Patterns<'a>, Refusal> {
         let mut fences = self.fences.clone();
-        let (patterns, units) = fences.apply(change, log.index(), log.features()).map_err(
-            |conflict| match conflict {
-                FenceConflict::Malformed => Refusal::Invalid,
-                FenceConflict::Full => Refusal::Limit,
-                _ => Refusal::Stale,
-            },
-        )?;
+        let (patterns, units) =
+            fences
+                .apply(change, log.index(), log.level())
+                .map_err(|conflict| match conflict {
+                    FenceConflict::Malformed => Refusal::Invalid,
+                    FenceConflict::Full => Refusal::Limit,
+                    _ => Refusal::Stale,
+                })?;
         work.count(units);
         let is_opened = |name: &Arc<str>| fences.of(name).is_none();
         let is_released = |name: &Arc<str>| fences.of(name) == Some(Fence::Elsewhere);

@@ -31,7 +31,7 @@ impl RoomGrant {
         (self.permissions.split_once('\n')).map_or("", |(_, terms)| terms)
     }
 
-    /// The memory that the grant counts for. Grants from below feature level 11 have no terms.
+    /// The memory that the grant counts for. A stored grant may have no terms.
     pub(crate) fn footprint(&self) -> u64 {
         footprint::detail(&self.room)
             + footprint::detail(&self.token.id)

@@ -26,7 +26,6 @@ use roomcast_types::ids::Position;
 use self::accounts::Accounts;
 pub(crate) use self::accounts::{Item, Publisher};
 use crate::collections::Sorted;
-use crate::features::Feature;
 use crate::format::{Decoded, ValueReader, ValueWriter};
 use crate::invariant::{Checked, ensure};
 use crate::work::{Allowance, LOOKUPS_PER_UNIT};
@@ -40,7 +39,7 @@ pub(crate) struct Capacity {
 
 impl Capacity {
     /// Returns the bytes that use as much of the byte limit as one item uses of the count limit.
-    fn unit(self) -> u64 {
+    pub(crate) fn unit(self) -> u64 {
         (self.bytes / self.count.max(1)).clamp(1, u32::MAX.into())
     }
 }
@@ -251,11 +250,10 @@ impl<T: Item> FairQueue<T> {
         self.protected.exceeds(capacity, 4)
     }
 
-    /// Like [`Self::protects_too_much`], but small and large items share one quarter.
-    pub(crate) fn protects_too_much_weight(&self, capacity: Capacity) -> bool {
-        let by_count = capacity.unit().saturating_mul(capacity.count);
+    /// Returns the weight of the protected items.
+    pub(crate) fn protected_weight(&self) -> u64 {
         let [_, protected] = &self.accounts;
-        protected.weight() > capacity.bytes.min(by_count) / 4
+        protected.weight()
     }
 
     /// Removes one item if the queue exceeds its capacity. If no item is charged, that is the
@@ -346,12 +344,10 @@ impl<T: Item> FairQueue<T> {
 
     /// Writes how far a rebuild of the accounts has come.
     pub(crate) fn write_rebuild(&self, out: &mut ValueWriter) {
-        if out.format.has(Feature::BoundedEntries) {
-            out.option(self.unweighed, |out, first| {
-                out.position(first);
-                out.count(self.former_accounts);
-            });
-        }
+        out.option(self.unweighed, |out, first| {
+            out.position(first);
+            out.count(self.former_accounts);
+        });
     }
 
     /// Charges the first items of a decoded queue. [`Self::read_rebuild`] must follow, because it
@@ -364,7 +360,7 @@ impl<T: Item> FairQueue<T> {
     /// Reads what [`Self::write_rebuild`] wrote, and builds the accounts.
     pub(crate) fn read_rebuild(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         let mut unweighed = None;
-        if from.format.has(Feature::BoundedEntries) && from.flag()? {
+        if from.format.has_level(9) && from.flag()? {
             unweighed = Some(from.position()?);
             self.former_accounts = from.int32()? as usize;
         }

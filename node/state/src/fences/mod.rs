@@ -58,8 +58,9 @@ pub use self::patterns::FENCE_PATTERNS_MAX;
 use self::patterns::Pattern;
 pub(crate) use self::patterns::Patterns;
 use self::table::Table;
-use crate::features::{Feature, Features};
+use crate::features::SERVED_LEVEL_MIN;
 use crate::format::{wire_enum, wire_struct};
+use crate::old_rules::{Level, OldRule};
 
 /// The most memory for a group's rules, which is enough for 40,000 short names. A change that would
 /// grow them beyond it is rejected. Part of the format.
@@ -147,7 +148,7 @@ pub struct SplitOrigin {
     pub index: u64,
     /// The entry that the restore added.
     pub(crate) restored_at: u64,
-    /// See `GroupState::uncertain_before`, which had this value in that log.
+    /// See `StateView::uncertain_before`, which had this value in that log.
     pub(crate) uncertain_before: u64,
 }
 
@@ -256,8 +257,10 @@ impl Fences {
     ///
     /// # Errors
     /// If these fences forbid the change.
-    pub fn check(&self, change: &ChangeFences, features: Features) -> Result<(), FenceConflict> {
-        self.clone().apply(change, 0, features).map(drop)
+    pub fn check(&self, change: &ChangeFences) -> Result<(), FenceConflict> {
+        self.clone()
+            .apply(change, 0, Level(SERVED_LEVEL_MIN))
+            .map(drop)
     }
 
     /// Applies a change in an entry, and returns the selected names and the work done. After an
@@ -266,7 +269,7 @@ impl Fences {
         &mut self,
         change: &'a ChangeFences,
         index: u64,
-        features: Features,
+        level: Level,
     ) -> Result<(Patterns<'a>, usize), FenceConflict> {
         let action = change.action();
         let patterns = match action {
@@ -281,7 +284,7 @@ impl Fences {
         let patterns = patterns.ok_or(FenceConflict::Malformed)?;
         self.advance_split(change, index)?;
         let (bytes_max, mut work) = (FENCE_BYTES_MAX.max(self.bytes()), 0);
-        let keeps_specific = features.has(Feature::Suspensions)
+        let keeps_specific = !level.replays(OldRule::PrefixesOverwritePatterns)
             && matches!(action, Action::Close | Action::Open | Action::ForceOpen);
         for &pattern in &patterns.0 {
             let is_in_transit = self.statuses(pattern).any(NamespaceStatus::is_in_transit);

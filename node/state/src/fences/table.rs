@@ -144,8 +144,7 @@ impl Table {
     }
 }
 
-/// The first byte is 0 if open, 1 if closed, and 2 for a suspension, which needs
-/// `Feature::Suspensions`.
+/// The first byte is 0 if open, 1 if closed, and 2 for a suspension.
 impl Wire for Rule {
     fn put(&self, out: &mut ValueWriter) {
         out.byte(u8::from(self.status.is_closed) + u8::from(self.is_suspended));

@@ -38,8 +38,6 @@ pub enum SnapshotError {
 /// Writes values in sequence.
 #[derive(Default)]
 pub(crate) struct ValueWriter {
-    /// The layout to write.
-    pub(crate) format: Format,
     bytes: Vec<u8>,
     /// If set, written bytes are hashed and then discarded.
     digest: Option<Box<Xxh3>>,
@@ -162,7 +160,7 @@ impl<'a> ValueReader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Self {
         Self {
             rest: bytes,
-            format: Format::default(),
+            format: Format::OF_MESSAGES,
             last_index: u64::MAX,
             now_us: u64::MAX,
             texts: None,
@@ -322,7 +320,7 @@ mod tests {
             let retained = write(ValueWriter::default()).finish();
             let digest = |seed| write(ValueWriter::digesting(seed)).digest();
             assert_eq!(digest(0).digest128(), xxh3_128(&retained), "{count}");
-            // Earlier versions hash the encoded bytes, and replicas compare digests.
+
             assert_eq!(
                 digest(7).digest(),
                 xxh3_64_with_seed(&retained, 7),

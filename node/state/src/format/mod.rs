@@ -10,10 +10,11 @@ mod wire;
 pub use self::codec::SnapshotError;
 pub(crate) use self::codec::{ValueReader, ValueWriter};
 pub(crate) use self::wire::{Decoded, Wire, wire_enum, wire_struct};
-use crate::features::Feature;
+use crate::features::SERVED_LEVEL_MIN;
 
 /// The layout of a snapshot. It follows from the feature level, so that old and new nodes can
-/// exchange and compare their snapshots until the level is raised.
+/// exchange and compare their snapshots until the level is raised. The formats of the levels that
+/// are only replayed are read, but never written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Format(pub(crate) u8);
 
@@ -21,13 +22,11 @@ impl Format {
     /// The oldest format that a release has written.
     pub(crate) const FIRST: Self = Self::of_level(0);
 
-    /// The first format with a lineage. A restored log uses at least this format. Every replica of
-    /// such a log starts from a snapshot, so a build that would ignore the lineage never applies
-    /// one of its entries.
+    /// The first format with a lineage. A restored log has at least this format.
     pub(crate) const WITH_LINEAGE: Self = Self(8);
 
     /// The layout of sessions and settings in the messages to thin gateways.
-    pub(crate) const OF_MESSAGES: Self = Self::with(Feature::ThinGateways);
+    pub(crate) const OF_MESSAGES: Self = Self::of_level(SERVED_LEVEL_MIN);
 
     /// Returns the format that has the state of a level. From level 10 on, each level has a number
     /// reserved, which is used only if the level adds a part; see `group::snapshot`.
@@ -44,19 +43,8 @@ impl Format {
         })
     }
 
-    /// Returns the first format that has the state of a feature.
-    pub(crate) const fn with(feature: Feature) -> Self {
-        Self::of_level(feature.level())
-    }
-
-    /// Whether this format has the state of a feature.
-    pub(crate) fn has(self, feature: Feature) -> bool {
-        self >= Self::with(feature)
-    }
-}
-
-impl Default for Format {
-    fn default() -> Self {
-        Self::OF_MESSAGES
+    /// Whether this format has the state that a level has added.
+    pub(crate) fn has_level(self, level: u32) -> bool {
+        self >= Self::of_level(level)
     }
 }

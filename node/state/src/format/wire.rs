@@ -1,5 +1,5 @@
 //! The encoding of the values that replicas and thin gateways exchange. It builds on the snapshot
-//! encoding, and is part of the format of `Feature::ThinGateways`.
+//! encoding, and is part of the format.
 
 use std::sync::Arc;
 

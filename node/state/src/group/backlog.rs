@@ -10,29 +10,21 @@
 //!   still be resumed.
 //! - Releasing resumed sessions and pinned events after a cursor report: cursors lag, and events
 //!   are stored for longer.
-//! - Counting the reserved pins (from level 10): their memory stays reserved for longer.
+//! - Counting the reserved pins: their memory stays reserved for longer.
 //! - Ending durable subscribers that exceed a limit: they exceed it for longer.
 //! - Rebuilding the accounts and evicting, after a change of a size limit or a room rule, or after
-//!   a large publish (from level 9): the namespace exceeds its limits for longer. Each publish does
+//!   a large publish: the namespace exceeds its limits for longer. Each publish does
 //!   a part of the work.
-//! - Dropping events that have lost their last pin (from level 9): they stay replayable, as if
+//! - Dropping events that have lost their last pin: they stay replayable, as if
 //!   another subscriber had pinned them.
-//! - Closing the sessions that a revocation or `disconnectSockets` has selected (from level 9): the
+//! - Closing the sessions that a revocation or `disconnectSockets` has selected: the
 //!   operation's result waits. The sessions are listed until they end.
-//! - Disconnecting and purging behind a fence (from level 9): the namespace cannot be opened yet.
+//! - Disconnecting and purging behind a fence: the namespace cannot be opened yet.
 
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::Effect;
 
 impl GroupState {
-    /// Whether some work other than a due timer is waiting.
-    pub(super) fn has_deferred_work(&self) -> bool {
-        self.producers.has_backlog()
-            || self.sessions.has_backlog()
-            || self.namespaces.has_backlog()
-            || self.access.has_backlog()
-    }
-
     /// Finishes an entry with some work of each kind. The order is part of the format.
     pub(super) fn continue_backlog(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let at_end = OpContext {
@@ -58,7 +50,7 @@ impl GroupState {
         self.work.backlog.top_up();
         self.end_over_limit(ctx, effects);
         // An ended subscriber may have been the last orphan, which would leave an empty backlog.
-        self.producers.forget_swept();
+        self.data.producers.forget_swept();
         self.count_reserved_pins();
         self.commit_records();
         self.work.backlog.top_up();
@@ -70,5 +62,15 @@ impl GroupState {
         let before = self.work.counted();
         step(self);
         self.work.backlog.spend(1 + self.work.counted() - before);
+    }
+}
+
+impl StateView {
+    /// Whether some work other than a due timer is waiting.
+    pub(super) fn has_deferred_work(&self) -> bool {
+        self.producers.has_backlog()
+            || self.sessions.has_backlog()
+            || self.namespaces.has_backlog()
+            || self.access.has_backlog()
     }
 }

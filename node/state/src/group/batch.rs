@@ -2,10 +2,10 @@
 //! (docs/internals/design.md, "Bounded work").
 //!
 //! The proposer cannot know what an operation costs: a disconnect may end one membership or a
-//! thousand. From feature level 9, apply therefore counts the work of a batch, and suspends the
-//! batch after 32,768 units. The node sends the same batch again, and apply continues with the next
-//! operation. Nothing in the batch is rejected or reordered, and other nodes' batches are applied
-//! in between. An operation's position is in the entry that completes it.
+//! thousand. Apply therefore counts the work of a batch, and suspends the batch after 32,768 units.
+//! The node sends the same batch again, and apply continues with the next operation. Nothing in the
+//! batch is rejected or reordered, and other nodes' batches are applied in between. An operation's
+//! position is in the entry that completes it.
 //!
 //! A broadcast with acknowledgements captures the member sets of its rooms without visiting the
 //! members. Only the node that sent the broadcast lists them, in its fan-out.
@@ -47,7 +47,7 @@ impl GroupState {
             sequence,
             ops,
         } = batch;
-        let Some(producer) = self.producers.get(incarnation) else {
+        let Some(producer) = self.data.producers.get(incarnation) else {
             effects.push(Effect::UnknownProducer {
                 incarnation,
                 sequence,
@@ -105,7 +105,7 @@ impl GroupState {
             let ctx = OpContext { position, ..ctx };
             let result = if op == start.op && start.is_closing {
                 self.continue_closures(ctx, self.allowance(), effects);
-                self.notes.awaits_closures = self.sessions.next_closing().is_some();
+                self.notes.awaits_closures = self.data.sessions.next_closing().is_some();
                 Some(OpResult::Done)
             } else if self.allowance().is_available() {
                 self.work.count(self.base_work(&operation));
@@ -115,7 +115,8 @@ impl GroupState {
             };
             let is_closing = std::mem::take(&mut self.notes.awaits_closures);
             let Some(result) = result.filter(|_| !is_closing) else {
-                self.producers
+                self.data
+                    .producers
                     .suspend_batch(incarnation, BatchProgress { op, is_closing });
                 return effects.push(Effect::Suspended {
                     incarnation,
@@ -133,7 +134,7 @@ impl GroupState {
                 result,
             });
         }
-        self.producers.finish_batch(
+        self.data.producers.finish_batch(
             incarnation,
             AppliedBatch {
                 sequence,
@@ -150,7 +151,7 @@ impl GroupState {
         operation: command::Op,
         effects: &mut Vec<Effect>,
     ) -> OpResult {
-        if !self.access.fences().is_empty()
+        if !self.data.access.fences().is_empty()
             && let Some(fence) = operation.kind.as_ref().and_then(|it| self.fence_of(it))
         {
             return OpResult::Refused(Refusal::Fenced(fence));
@@ -194,7 +195,7 @@ impl GroupState {
         1 + match &operation.kind {
             Some(Kind::Connect(it)) => it.rooms.len(),
             Some(Kind::Publish(it)) => {
-                let lookups = it.except.len() + self.predecessors_of(it).len();
+                let lookups = it.except.len() + it.after_keys.len();
                 it.rooms.len() + lookups / LOOKUPS_PER_UNIT
             }
             Some(Kind::Join(it)) => it.rooms.len(),
@@ -202,7 +203,7 @@ impl GroupState {
             Some(Kind::AcknowledgeAll(it)) => it.except.len(),
             Some(Kind::Renew(it)) => {
                 let id = it.socket.as_ref().and_then(|it| bytes16(&it.id).ok());
-                let session = id.and_then(|id| self.sessions.get(&SocketId(id)));
+                let session = id.and_then(|id| self.data.sessions.get(&SocketId(id)));
                 session.map_or(0, |it| it.room_grants().len())
             }
             _ => 0,
@@ -211,7 +212,7 @@ impl GroupState {
 
     /// Returns what the entry's operations may still do.
     pub(super) fn allowance(&self) -> Allowance {
-        self.work.for_operations(self.log.features())
+        self.work.for_operations(self.data.log.level())
     }
 }
 

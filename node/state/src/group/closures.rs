@@ -15,7 +15,7 @@ use roomcast_types::ids::SocketId;
 use super::sessions::Ending;
 use super::{GroupState, OpContext};
 use crate::effects::Effect;
-use crate::features::Feature;
+use crate::old_rules::OldRule;
 use crate::sessions::Closure;
 use crate::work::Allowance;
 
@@ -33,7 +33,7 @@ impl GroupState {
         }
         self.work.count(1);
         self.notes.awaits_closures = true;
-        self.sessions.defer_closure(socket, closure);
+        self.data.sessions.defer_closure(socket, closure);
     }
 
     /// Closes sessions of the backlog within an allowance, and returns the rest of the allowance.
@@ -44,7 +44,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Allowance {
         let mut sessions_left = self.closures_max();
-        while let Some(socket) = self.sessions.next_closing()
+        while let Some(socket) = self.data.sessions.next_closing()
             && sessions_left > 0
             && allowance.is_available()
         {
@@ -63,17 +63,16 @@ impl GroupState {
         socket: SocketId,
         effects: &mut Vec<Effect>,
     ) {
-        if let Some(closure) = self.sessions.take_closure(&socket) {
+        if let Some(closure) = self.data.sessions.take_closure(&socket) {
             self.close(ctx, socket, closure, effects);
         }
     }
 
     fn closures_max(&self) -> usize {
-        if self.log.has(Feature::BoundedEntries) {
-            self.producers.sweep_sessions_max()
-        } else {
-            usize::MAX
+        if self.data.log.replays(OldRule::UnboundedEntries) {
+            return usize::MAX;
         }
+        self.data.producers.sweep_sessions_max()
     }
 
     fn close(
@@ -94,7 +93,7 @@ impl GroupState {
     /// The node delivers until this position, because the session follows its cursor until then.
     fn close_transport(&mut self, mut ctx: OpContext, socket: SocketId, effects: &mut Vec<Effect>) {
         if self.is_socket_connected(&socket) {
-            ctx.incarnation = self.sessions[&socket].owner;
+            ctx.incarnation = self.data.sessions[&socket].owner;
             effects.push(Effect::Revoked {
                 position: ctx.position,
                 socket,

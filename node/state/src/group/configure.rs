@@ -2,10 +2,11 @@
 
 use roomcast_proto::command;
 
-use super::{EntryNotes, GroupState};
-use crate::features::{Feature, SERVED_LEVEL_MIN};
+use super::{EntryNotes, GroupState, StateView};
+use crate::features::SERVED_LEVEL_MIN;
 use crate::group_settings::GraceStatus;
 use crate::namespaces::NamespaceState;
+use crate::old_rules::OldRule;
 use crate::retention::Removals;
 use crate::settings::{RetentionPolicy, Settings};
 use crate::work::{Allowance, WorkMeter};
@@ -13,71 +14,66 @@ use crate::work::{Allowance, WorkMeter};
 impl GroupState {
     pub(super) fn configure(&mut self, configure: &command::Configure) {
         let settings = match &configure.settings {
-            Some(proposed) => self.settings.merged(proposed, &self.log),
-            None if self.settings.grace_end_us().is_none() => return,
-            None => Settings::clone(&self.settings),
+            Some(proposed) => self.data.settings.merged(proposed),
+            None if self.data.settings.grace_end_us().is_none() => return,
+            None => Settings::clone(&self.data.settings),
         };
-        let now_us = self.log.time_us();
-        self.settings
-            .replace(settings, configure.end_grace_through, &self.log, now_us);
-        self.namespaces
-            .adopt_rules(&self.settings.room_rules, self.log.features());
-        if self.settings.lifecycle_records == 0 {
-            self.records.clear();
+        let now_us = self.data.log.time_us();
+        self.data.settings.replace(
+            settings,
+            configure.end_grace_through,
+            &self.data.log,
+            now_us,
+        );
+        self.adopt_room_rules();
+        if self.data.settings.lifecycle_records == 0 {
+            self.data.records.clear();
         }
         self.reconfigure_namespaces();
         // Lowered limits apply immediately.
-        for id in self.sessions.pinning().clone() {
-            self.sessions.note_if_over_limit(id, &self.settings);
+        for id in self.data.sessions.pinning().clone() {
+            self.data
+                .sessions
+                .note_if_over_limit(id, &self.data.settings);
         }
+    }
+
+    /// Must be called after the room rules have changed.
+    pub(super) fn adopt_room_rules(&mut self) {
+        if self.data.log.replays(OldRule::InexactRoomRules) {
+            return;
+        }
+        self.data
+            .namespaces
+            .adopt_rules(&self.data.settings.room_rules);
     }
 
     /// Passes the settings and the grace periods to the namespaces.
     pub(super) fn reconfigure_namespaces(&mut self) {
-        let names = self.namespaces.names();
-        let is_bounded = self.log.has(Feature::BoundedEntries);
-        // In a bounded entry, `fit` does the work. The queues only note the new limits here.
-        let (mut unsliced, work) = if is_bounded {
-            (Allowance::default(), self.work.backlog.left())
-        } else {
-            (Allowance::UNLIMITED, 0)
-        };
+        let names = self.data.namespaces.names();
         // Evictions in one namespace may delete a dormant one, which must have the new rules.
         for name in &names {
-            if let Some(namespace) = self.namespaces.get_mut(name) {
-                namespace.configure(&self.settings, self.log.features());
+            if let Some(namespace) = self.data.namespaces.get_mut(name) {
+                namespace.configure(&self.data.settings);
             }
         }
-        let charges_max = self.log.has(Feature::UntrustedUsers).then_some(usize::MAX);
+        if self.data.log.replays(OldRule::UnboundedEntries) {
+            return self.old_fit_all(&names);
+        }
+        let (work, capacity) = (
+            self.work.backlog.left(),
+            self.data.settings.event_capacity(),
+        );
         for name in names {
-            if let Some(namespace) = self.namespaces.get_mut(&name) {
-                let capacity = self.settings.event_capacity();
-                // The operator has asked for these evictions, so they raise no alert.
-                let window = (self.log.time_us(), 0);
-                namespace
-                    .transitions()
-                    .enforce_size(capacity, charges_max, window, &mut unsliced);
-                namespace
-                    .keys
-                    .shrink(self.settings.keys_max, charges_max, &mut unsliced);
+            if let Some(namespace) = self.data.namespaces.get_mut(&name) {
+                // Without an allowance, the queue only notes the new limits.
+                let (window, none) = ((self.data.log.time_us(), 0), &mut Allowance::default());
+                namespace.transitions().enforce_size(capacity, window, none);
             }
             self.reconcile_namespace(&name);
-            if is_bounded {
-                self.fit(&name, work.saturating_sub(self.work.counted()), false);
-            }
+            // The operator has asked for these evictions, so they raise no alert.
+            self.fit(&name, work.saturating_sub(self.work.counted()), false);
         }
-    }
-
-    /// Whether the group has been bootstrapped, and has left the levels that are only replayed.
-    #[must_use]
-    pub fn is_served(&self) -> bool {
-        self.features().level() >= SERVED_LEVEL_MIN
-    }
-
-    /// Whether the group has been bootstrapped, and is at a level that is only replayed.
-    #[must_use]
-    pub fn is_outdated(&self) -> bool {
-        self.log.identity().is_some() && !self.is_served()
     }
 
     /// Raises the state of a backup or a stopped node to a served level, without an entry. A
@@ -86,49 +82,33 @@ impl GroupState {
         if !self.is_outdated() {
             return;
         }
-        self.work = WorkMeter::of_entry(self.features(), None);
+        self.work = WorkMeter::of_entry(self.data.log.level(), None);
         self.raise_level(SERVED_LEVEL_MIN);
         self.count_sessions();
         (self.work, self.notes) = (WorkMeter::default(), EntryNotes::default());
     }
 
-    /// Raises the feature level, and converts the state for the features that need it.
     pub(super) fn raise_level(&mut self, level: u32) {
-        let before = self.features();
-        self.log.raise_level(level);
-        if !before.has(Feature::ExactRules) && self.log.has(Feature::ExactRules) {
-            self.begin_exact_rules();
-        }
-        if !before.has(Feature::MemoryBudgets) && self.log.has(Feature::MemoryBudgets) {
-            self.begin_memory_budgets();
-        }
-        if !before.has(Feature::SafeResumes) {
-            for id in self.sessions.pinning().clone() {
-                self.record_earlier_drops(&id);
-            }
-        }
-        if !before.has(Feature::FullRetention) && self.log.has(Feature::FullRetention) {
-            self.configure(&command::Configure {
-                settings: Some(self.settings.without_default_early_drops()),
-                ..command::Configure::default()
-            });
-        }
+        let before = self.data.log.level();
+        self.data.log.raise_level(level);
+        self.end_old_rules(before);
+    }
+}
+
+impl StateView {
+    /// Whether the group has been bootstrapped, and has left the levels that are only replayed.
+    #[must_use]
+    pub fn is_served(&self) -> bool {
+        self.feature_level() >= SERVED_LEVEL_MIN
     }
 
-    /// Passes the new features to the namespaces. The backlog visits their events.
-    fn begin_exact_rules(&mut self) {
-        let (settings, features) = (self.settings.clone(), self.features());
-        self.namespaces.adopt_rules(&settings.room_rules, features);
-        for name in self.namespaces.names() {
-            self.change_namespace(&name, |namespace| namespace.configure(&settings, features));
-            if self.namespaces[&name].events.is_rebuilding() {
-                self.namespaces.defer_evictions(&name, true);
-            }
-        }
+    /// Whether the group has been bootstrapped, and is at a level that is only replayed.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.log.identity().is_some() && !self.is_served()
     }
 
     /// Returns `None` if no grace period is running. Otherwise it visits every namespace.
-    #[doc(hidden)]
     #[must_use]
     pub fn grace(&self) -> Option<GraceStatus> {
         let hidden = self
@@ -140,20 +120,14 @@ impl GroupState {
 
     /// Predicts the effect of proposed settings at a log time. It visits every event of the
     /// affected namespaces.
-    #[doc(hidden)]
     #[must_use]
     pub fn removals(&self, proposed: &command::Settings, now_us: u64) -> Removals {
         let mut next = self.settings.clone();
-        next.replace(
-            self.settings.merged(proposed, &self.log),
-            0,
-            &self.log,
-            now_us,
-        );
-        let mut removals = Removals::default();
-        if self.log.has(Feature::Grace) {
-            removals.grace_ms = next.retention_grace_ms;
-        }
+        next.replace(self.settings.merged(proposed), 0, &self.log, now_us);
+        let mut removals = Removals {
+            grace_ms: next.retention_grace_ms,
+            ..Removals::default()
+        };
         for NamespaceState {
             name,
             rooms,

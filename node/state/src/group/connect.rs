@@ -23,14 +23,15 @@ use roomcast_proto::command;
 use roomcast_types::ids::{Pid, Position, SocketId};
 use roomcast_types::limits::SUBSCRIBER_NAME_BYTES_MAX;
 
+use super::resume::is_late;
 use super::rooms::distinct;
 use super::sessions::{Ending, bytes16};
 use super::thin::Touch;
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::{Effect, OpResult, Refusal, ResumeRefusal};
-use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
+use crate::old_rules::OldRule;
 use crate::records::LifecycleKind;
 use crate::sessions::{OpenInterval, Session, SubscriberName, Subscription};
 use crate::settings::CrowdPolicy;
@@ -51,15 +52,21 @@ impl GroupState {
         let own_room = id.to_string();
         let rooms = distinct(&connect.rooms, |room| room != own_room);
         self.check_room_count(rooms.len())?;
-        self.namespaces
-            .check_count(&connect.namespace, &self.settings)?;
+        self.data
+            .namespaces
+            .check_count(&connect.namespace, &self.data.settings)?;
         let identity = connect.identity.as_deref();
-        let features = self.log.features();
-        self.namespaces
-            .check_share(&connect.namespace, identity, &self.settings, features)?;
+        let level = self.data.log.level();
+        self.data.namespaces.check_share(
+            &connect.namespace,
+            identity,
+            &self.data.settings,
+            level,
+        )?;
         let token = self
+            .data
             .access
-            .check_token(&self.log, identity, connect.token.as_ref())?;
+            .check_token(identity, connect.token.as_ref())?;
         let replaced = self.replaced_subscriber(&connect)?;
         let evicted = self.choose_evictions(identity, &connect.namespace, replaced)?;
         if !(connect.end_subscriber && replaced.is_some()) {
@@ -71,8 +78,9 @@ impl GroupState {
         let subscriber = self.claim_subscriber_name(ctx.position, &connect, effects)?;
         self.evict(ctx.position, &evicted, effects);
 
-        self.namespaces
-            .charge_to(&connect.namespace, identity, &self.settings, features);
+        self.data
+            .namespaces
+            .charge_to(&connect.namespace, identity, &self.data.settings, level);
         let namespace = self.namespace_mut(&connect.namespace);
         let name = Arc::clone(&namespace.name);
 
@@ -89,15 +97,14 @@ impl GroupState {
         }
 
         let origin = (ctx.position, ctx.incarnation, ctx.wall_ms);
-        let awaits_setup = connect.awaits_setup && features.has(Feature::SessionSetup);
+        let awaits_setup = connect.awaits_setup;
         let mut session = Session::new((id, pid), &name, connect, token, origin);
         session.recoverable &= !awaits_setup;
         if let Some(subscriber) = subscriber {
             let subscription = Subscription::new(subscriber.name, ctx.position, loss);
             session.subscription = Some(Box::new(subscription));
         }
-        session.data_from_token &= self.log.has(Feature::UntrustedUsers);
-        session.lacks_meta &= self.log.has(Feature::StoredRemovals);
+
         session.failures = failures;
         for room in &rooms {
             session.open(OpenInterval {
@@ -125,13 +132,11 @@ impl GroupState {
         setup: &command::CompleteSetup,
     ) -> Result<OpResult, Refusal> {
         let id = SocketId(bytes16(&setup.socket_id)?);
-        if !self.log.has(Feature::SessionSetup) {
-            return Err(Refusal::Invalid);
-        }
-        if !self.is_socket_connected(&id) || self.sessions.is_cut_off(&id) {
+
+        if !self.is_socket_connected(&id) || self.data.sessions.is_cut_off(&id) {
             return Err(Refusal::Stale);
         }
-        self.sessions.get_mut(&id).recoverable = true;
+        self.data.sessions.get_mut(&id).recoverable = true;
         self.touch(&id, || Touch::Data);
         Ok(OpResult::Done)
     }
@@ -148,8 +153,8 @@ impl GroupState {
             let is_new = namespace.add_session(&session);
             debug_assert!(is_new, "the previous subscriber of this name has ended");
         });
-        self.producers.own(&session);
-        self.sessions.insert(session);
+        self.data.producers.own(&session);
+        self.data.sessions.insert(session);
     }
 
     fn check_ids(&self, connect: &command::Connect) -> Result<(SocketId, Option<Pid>), Refusal> {
@@ -159,8 +164,8 @@ impl GroupState {
         } else {
             Some(Pid(bytes16(&connect.pid)?))
         };
-        let taken = self.sessions.contains(&id)
-            || pid.is_some_and(|pid| self.sessions.by_pid(&pid).is_some());
+        let taken = self.data.sessions.contains(&id)
+            || pid.is_some_and(|pid| self.data.sessions.by_pid(&pid).is_some());
         if taken || !connect.namespace.starts_with('/') {
             return Err(Refusal::Invalid);
         }
@@ -179,7 +184,7 @@ impl GroupState {
             return Ok(None);
         };
         let seen = (connect.seen_index, connect.seen_generation);
-        if self.is_late(session, session.attached_at(), seen) {
+        if is_late(session, session.attached_at(), seen) {
             return Err(Refusal::Stale);
         }
         Ok(Some(session.id))
@@ -191,16 +196,22 @@ impl GroupState {
         connect: &command::Connect,
         evicted: &[SocketId],
     ) -> Result<(), Refusal> {
-        let mut sessions = evicted.iter().map(|id| &self.sessions[id]);
-        let is_late = self.log.has(Feature::LateAttempts)
-            && sessions.any(|it| self.is_late(it, it.attached_at(), (connect.seen_index, 0)));
-        if is_late { Err(Refusal::Stale) } else { Ok(()) }
+        if self.data.log.replays(OldRule::LateAttemptsAccepted) {
+            return Ok(());
+        }
+        let mut sessions = evicted.iter().map(|id| &self.data.sessions[id]);
+        match sessions.any(|it| is_late(it, it.attached_at(), (connect.seen_index, 0))) {
+            true => Err(Refusal::Stale),
+            false => Ok(()),
+        }
     }
 
     /// Returns why the subscriber that a connect starts again has lost its events, if it has.
     fn subscriber_loss(&self, connect: &command::Connect) -> Option<ResumeRefusal> {
-        let name = connect.subscriber.as_deref();
-        let name = name.filter(|_| self.log.has(Feature::JoinReplays))?;
+        if self.data.log.replays(OldRule::UnreportedLosses) {
+            return None;
+        }
+        let name = connect.subscriber.as_deref()?;
         match self.find_subscriber(&connect.namespace, connect.identity.as_deref(), name) {
             Ok(_) => Some(ResumeRefusal::Dropped),
             Err(reason) => Some(reason).filter(|reason| *reason == ResumeRefusal::Limit),
@@ -241,38 +252,16 @@ impl GroupState {
         Ok(Some(name).filter(|_| !connect.end_subscriber))
     }
 
-    /// Returns the session of the durable subscriber that an identity has under a name.
-    #[must_use]
-    pub fn subscriber_named(
-        &self,
-        namespace: &str,
-        identity: Option<&str>,
-        name: &str,
-    ) -> Option<&Session> {
-        let name = SubscriberName {
-            identity: identity.map(Arc::from),
-            name: Arc::from(name),
-        };
-        self.subscriber(namespace, &name)
-    }
-
-    /// Returns the session of a durable subscriber.
-    pub(super) fn subscriber(&self, namespace: &str, name: &SubscriberName) -> Option<&Session> {
-        let namespace = self.namespaces.get(namespace)?;
-        let id = namespace.sessions.subscribers().get(name)?;
-        self.sessions.get(id).map(AsRef::as_ref)
-    }
-
     /// Rejects an invalid name, or a new subscriber beyond `subscribers_max` or its share.
     fn check_subscriber(&self, namespace: &str, name: &SubscriberName) -> Result<(), Refusal> {
         if name.name.is_empty() || name.name.len() > SUBSCRIBER_NAME_BYTES_MAX {
             return Err(Refusal::Invalid);
         }
-        let known = self.namespaces.get(namespace);
+        let known = self.data.namespaces.get(namespace);
         let is_full = known.is_some_and(|namespace| {
             let by_name = namespace.sessions.subscribers();
             !by_name.contains_key(name)
-                && !namespace.fits_subscriber(name, &self.settings, self.features())
+                && !namespace.fits_subscriber(name, &self.data.settings, self.data.log.level())
         });
         if is_full {
             return Err(Refusal::SubscribersFull);
@@ -290,7 +279,10 @@ impl GroupState {
         is_takeover: bool,
         effects: &mut Vec<Effect>,
     ) {
-        self.sessions.ended_by_limit_mut().take(namespace, name);
+        self.data
+            .sessions
+            .ended_by_limit_mut()
+            .take(namespace, name);
         let Some(session) = self.subscriber(namespace, name) else {
             return;
         };
@@ -319,18 +311,22 @@ impl GroupState {
         namespace: &str,
         replaced: Option<SocketId>,
     ) -> Result<Vec<SocketId>, Refusal> {
-        let max = self.settings.sessions_per_identity_max as usize;
+        let max = self.data.settings.sessions_per_identity_max as usize;
         let Some(identity) = identity.filter(|_| max > 0) else {
             return Ok(Vec::new());
         };
-        let all = self.sessions.lookup().of_identity_in(identity, namespace);
-        let all = all.filter(|id| Some(*id) != replaced && !self.sessions.is_cut_off(id));
+        let all = self
+            .data
+            .sessions
+            .lookup()
+            .of_identity_in(identity, namespace);
+        let all = all.filter(|id| Some(*id) != replaced && !self.data.sessions.is_cut_off(id));
         // If there are more sessions than this, choosing among the oldest is enough.
         let all: Vec<SocketId> = all.take(max + EVICTED_MAX).collect();
         let excess = (all.len() + 1).saturating_sub(max).min(EVICTED_MAX);
         let mut sessions: Vec<&Session> =
             all.iter().filter_map(|id| self.session_by_id(id)).collect();
-        if self.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
+        if self.data.settings.sessions_per_identity_policy == CrowdPolicy::Refuse {
             // Away sessions are still evicted: a page reload leaves one behind that never resumes.
             sessions
                 .retain(|session| !self.is_connected(session) && session.subscription.is_none());
@@ -368,5 +364,29 @@ impl GroupState {
             let ending = Ending::Disconnected("too many sessions");
             self.end_session(position, socket, ending, effects);
         }
+    }
+}
+
+impl StateView {
+    /// Returns the session of the durable subscriber that an identity has under a name.
+    #[must_use]
+    pub fn subscriber_named(
+        &self,
+        namespace: &str,
+        identity: Option<&str>,
+        name: &str,
+    ) -> Option<&Session> {
+        let name = SubscriberName {
+            identity: identity.map(Arc::from),
+            name: Arc::from(name),
+        };
+        self.subscriber(namespace, &name)
+    }
+
+    /// Returns the session of a durable subscriber.
+    pub(super) fn subscriber(&self, namespace: &str, name: &SubscriberName) -> Option<&Session> {
+        let namespace = self.namespaces.get(namespace)?;
+        let id = namespace.sessions.subscribers().get(name)?;
+        self.sessions.get(id).map(AsRef::as_ref)
     }
 }

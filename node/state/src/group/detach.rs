@@ -7,8 +7,9 @@
 use roomcast_proto::command;
 use roomcast_types::ids::{Incarnation, Position, SocketId};
 
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::Effect;
+use crate::old_rules::OldRule;
 use crate::sessions::Session;
 
 impl GroupState {
@@ -20,14 +21,14 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         let (node, incarnation) = (register.node_id, register.incarnation);
-        if self.producers.is_retired(incarnation) {
+        if self.data.producers.is_retired(incarnation) {
             return;
         }
-        if self.producers.get(incarnation).is_none() {
-            for older in self.producers.select(|producer| producer.node == node) {
+        if self.data.producers.get(incarnation).is_none() {
+            for older in self.data.producers.select(|producer| producer.node == node) {
                 self.detach(ctx, older, effects);
             }
-            self.producers.register(register, self.log.features());
+            self.data.producers.register(register);
         }
         effects.push(Effect::Registered { node, incarnation });
     }
@@ -39,11 +40,11 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         let position = ctx.position;
-        let Some(node) = self.producers.detach(incarnation, position) else {
+        let Some(node) = self.data.producers.detach(incarnation, position) else {
             return;
         };
-        if !self.work.backlog.is_sliced {
-            self.sweep(ctx, effects);
+        if self.work.replays(OldRule::UnslicedBacklog) {
+            self.sweep_all(ctx, effects);
         }
         effects.push(Effect::Detached {
             position,
@@ -54,17 +55,20 @@ impl GroupState {
 
     /// Marks orphans as away, within the entry's allowance.
     pub(super) fn sweep(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        let mut sessions_left = if self.work.backlog.is_sliced {
-            self.producers.sweep_sessions_max()
-        } else {
-            usize::MAX
-        };
-        while let Some(socket) = self.producers.next_orphan()
+        let mut sessions_left = self.data.producers.sweep_sessions_max();
+        while let Some(socket) = self.data.producers.next_orphan()
             && sessions_left > 0
             && self.work.backlog.is_available()
         {
             sessions_left -= 1;
-            self.work.backlog.spend(self.sessions[&socket].work());
+            self.work.backlog.spend(self.data.sessions[&socket].work());
+            self.settle_orphan(ctx, &socket, effects);
+        }
+    }
+
+    /// Marks all orphans as away, however many there are.
+    pub(super) fn sweep_all(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
+        while let Some(socket) = self.data.producers.next_orphan() {
             self.settle_orphan(ctx, &socket, effects);
         }
     }
@@ -78,7 +82,9 @@ impl GroupState {
     ) {
         self.lose_transport(ctx, socket, "node lost", effects);
     }
+}
 
+impl StateView {
     /// Whether a registered node holds the session's connection. Unlike
     /// [`Session::is_connected`], it is false from the position of the owner's detach.
     #[must_use]

@@ -15,7 +15,7 @@
 use roomcast_proto::command::NewEpoch;
 use roomcast_types::ids::Position;
 
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::Effect;
 use crate::producers::Producer;
 use crate::work::WorkMeter;
@@ -24,15 +24,62 @@ impl GroupState {
     /// Starts an epoch. Producers that have written a batch are detached, so that no socket spans
     /// two epochs. The others may have registered to raise the feature level, and are ready.
     pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
-        if self.log.begin_epoch(new) {
+        if self.data.log.begin_epoch(new) {
             let has_written =
                 |producer: &Producer| producer.sequence > 0 || producer.suspended.is_some();
-            for incarnation in self.producers.select(has_written) {
+            for incarnation in self.data.producers.select(has_written) {
                 self.detach(ctx, incarnation, effects);
             }
         }
     }
 
+    /// A session from before this entry may have been sent events that a restore has discarded.
+    /// A split discards none. Copies of disks count as complete, because they may have been moved.
+    pub(super) fn uncertain_before(&self) -> u64 {
+        match self.data.access.fences().origin {
+            _ if self.data.log.continues_copies() => 0,
+            Some(split) if split.restored_at == self.data.log.restored_at() => {
+                split.uncertain_before
+            }
+            _ => self.data.log.restored_at(),
+        }
+    }
+
+    /// Whether a position came from the backup or the copies that this log continues.
+    pub(super) fn is_from_backup(&self, position: Position) -> bool {
+        position.index < self.data.log.restored_at()
+    }
+
+    /// Turns the state of a backup into the first state of a new log. Every position stays valid.
+    /// Offsets of the old log stay valid up to entry `shared_through`. One added entry marks all
+    /// connected sessions as away.
+    ///
+    /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
+    /// chooses it at random, so two restores of one backup never share an epoch.
+    pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
+        self.data.log.begin_restored_log(shared_through);
+        // The new cluster has other nodes.
+        self.data.settings.set_memory_limit(None);
+        let ctx = OpContext {
+            position: Position::new(self.data.log.index(), 0),
+            incarnation: 0,
+            wall_ms,
+        };
+        // No fan-out is running yet, so the effects are discarded.
+        let mut effects = Vec::new();
+        self.work = WorkMeter::UNLIMITED;
+        self.sweep_all(ctx, &mut effects);
+        for incarnation in self.data.producers.select(|_| true) {
+            self.detach(ctx, incarnation, &mut effects);
+            self.sweep_all(ctx, &mut effects);
+        }
+        self.end_over_limit(ctx, &mut effects);
+        self.work = WorkMeter::default();
+        self.commit_records();
+    }
+}
+
+impl StateView {
     /// Whether this is the current epoch, or an earlier one that the log remembers.
     #[must_use]
     pub fn has_had_epoch(&self, epoch: u64) -> bool {
@@ -51,47 +98,5 @@ impl GroupState {
         self.log
             .is_restored()
             .then(|| Position::new(self.log.restored_at(), 0))
-    }
-
-    /// A session from before this entry may have been sent events that a restore has discarded.
-    /// A split discards none. Copies of disks count as complete, because they may have been moved.
-    pub(super) fn uncertain_before(&self) -> u64 {
-        match self.access.fences().origin {
-            _ if self.log.continues_copies() => 0,
-            Some(split) if split.restored_at == self.log.restored_at() => split.uncertain_before,
-            _ => self.log.restored_at(),
-        }
-    }
-
-    /// Whether a position came from the backup or the copies that this log continues.
-    pub(super) fn is_from_backup(&self, position: Position) -> bool {
-        position.index < self.log.restored_at()
-    }
-
-    /// Turns the state of a backup into the first state of a new log. Every position stays valid.
-    /// Offsets of the old log stay valid up to entry `shared_through`. One added entry marks all
-    /// connected sessions as away.
-    ///
-    /// Nothing more is applied until a `Founding` command brings the new epoch. The first leader
-    /// chooses it at random, so two restores of one backup never share an epoch.
-    pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
-        self.log.begin_restored_log(shared_through);
-        // The new cluster has other nodes.
-        self.settings.set_memory_limit(None);
-        let ctx = OpContext {
-            position: Position::new(self.log.index(), 0),
-            incarnation: 0,
-            wall_ms,
-        };
-        // No fan-out is running yet, so the effects are discarded.
-        let mut effects = Vec::new();
-        self.work = WorkMeter::UNLIMITED;
-        self.sweep(ctx, &mut effects);
-        for incarnation in self.producers.select(|_| true) {
-            self.detach(ctx, incarnation, &mut effects);
-        }
-        self.end_over_limit(ctx, &mut effects);
-        self.work = WorkMeter::default();
-        self.commit_records();
     }
 }

@@ -8,9 +8,8 @@ use roomcast_types::ids::SocketId;
 
 use super::sessions::bytes16;
 use super::thin::Touch;
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::{Effect, OpResult, Refusal};
-use crate::features::Feature;
 use crate::fences::{Fence, Fences, Patterns, SplitOrigin};
 use crate::namespaces::FROZEN;
 use crate::sessions::Presence;
@@ -20,32 +19,29 @@ use crate::work::{LOOKUPS_PER_UNIT, WorkMeter};
 const POSTPONED_MIN_US: u64 = 1_000_000;
 
 impl GroupState {
-    /// Returns the group's fences.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn fences(&self) -> &Fences {
-        self.access.fences()
-    }
-
     /// Returns the fence that rejects an operation.
     pub(super) fn fence_of(&self, kind: &Kind) -> Option<Fence> {
         let of_socket = |socket: &Option<SocketRef>| {
             let id = SocketId(bytes16(&socket.as_ref()?.id).ok()?);
-            self.access.fences().of(&self.sessions.get(&id)?.namespace)
+            self.data
+                .access
+                .fences()
+                .of(&self.data.sessions.get(&id)?.namespace)
         };
-        let of_selector = |it: &Option<Selector>| self.access.fences().of(&it.as_ref()?.namespace);
+        let of_selector =
+            |it: &Option<Selector>| self.data.access.fences().of(&it.as_ref()?.namespace);
         // A moderator may clean up before a namespace is opened again.
         let of_deletion = |namespace: &str| {
-            let fence = self.access.fences().of(namespace);
+            let fence = self.data.access.fences().of(namespace);
             fence.filter(|fence| *fence != Fence::Closed)
         };
         match kind {
             Kind::DeleteEvent(it) => of_deletion(&it.namespace),
-            Kind::Publish(it) if self.deletion_of(it).is_some() => of_deletion(&it.namespace),
-            Kind::Connect(it) => self.access.fences().of(&it.namespace),
-            Kind::Resume(it) => self.access.fences().of(&it.namespace),
-            Kind::Publish(it) => self.access.fences().of(&it.namespace),
-            Kind::SetData(it) => self.access.fences().of(&it.namespace),
+            Kind::Publish(it) if it.deletes.is_some() => of_deletion(&it.namespace),
+            Kind::Connect(it) => self.data.access.fences().of(&it.namespace),
+            Kind::Resume(it) => self.data.access.fences().of(&it.namespace),
+            Kind::Publish(it) => self.data.access.fences().of(&it.namespace),
+            Kind::SetData(it) => self.data.access.fences().of(&it.namespace),
             Kind::Renew(it) => of_socket(&it.socket),
             Kind::Join(it) => of_socket(&it.socket),
             Kind::Leave(it) => of_socket(&it.socket),
@@ -69,14 +65,12 @@ impl GroupState {
     }
 
     pub(super) fn change_fences(&mut self, change: &ChangeFences) -> Result<OpResult, Refusal> {
-        if !self.log.has(Feature::Fences) {
-            return Err(Refusal::Invalid);
-        }
         self.work
-            .count(change.namespaces.len() + self.namespaces.len() / LOOKUPS_PER_UNIT);
+            .count(change.namespaces.len() + self.data.namespaces.len() / LOOKUPS_PER_UNIT);
         let patterns = self
+            .data
             .access
-            .change_fences(change, &self.log, &mut self.work)?;
+            .change_fences(change, &self.data.log, &mut self.work)?;
         self.enforce_fences(&patterns);
         if change.action() == Action::Purge {
             self.begin_purge(&patterns);
@@ -86,14 +80,17 @@ impl GroupState {
 
     /// Brings the existing namespaces into line with their changed fences.
     fn enforce_fences(&mut self, patterns: &Patterns<'_>) {
-        let names = self.namespaces.iter().map(|namespace| &namespace.name);
+        let names = self.data.namespaces.iter().map(|namespace| &namespace.name);
         let names = Vec::from_iter(names.filter(|name| patterns.cover(name)).cloned());
-        let thawed_us = self.log.time_us() + self.settings.resume_window_us();
+        let thawed_us = self.data.log.time_us() + self.data.settings.resume_window_us();
         for name in names {
             self.work.count(1);
-            let (namespace, fence) = (&self.namespaces[&name], self.access.fences().of(&name));
+            let (namespace, fence) = (
+                &self.data.namespaces[&name],
+                self.data.access.fences().of(&name),
+            );
             if fence.is_some() && namespace.sessions.len() > namespace.sessions.away().len() {
-                self.access.begin_exclusion(&name);
+                self.data.access.begin_exclusion(&name);
             }
             let is_frozen = fence.is_some_and(|fence| fence != Fence::Closed);
             if is_frozen != (namespace.frozen_until_us == FROZEN) {
@@ -105,19 +102,19 @@ impl GroupState {
 
     /// Disconnects sessions of fenced namespaces, within the entry's allowance.
     pub(super) fn exclude_sessions(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        self.access.note_exclusions(self.log.index());
-        while let Some((name, last)) = self.access.next_exclusion()
+        self.data.access.note_exclusions(self.data.log.index());
+        while let Some((name, last)) = self.data.access.next_exclusion()
             && self.work.backlog.is_available()
         {
-            let namespace = self.namespaces.get(&name);
+            let namespace = self.data.namespaces.get(&name);
             let next = namespace
                 .and_then(|namespace| namespace.sessions.all().after(last).next().copied());
             self.backlog_step(|state| match next.zip(state.fences().of(&name)) {
                 Some((socket, fence)) => {
                     state.exclude(ctx, socket, fence, effects);
-                    state.access.continue_exclusion(name, socket);
+                    state.data.access.continue_exclusion(name, socket);
                 }
-                None => state.access.finish_exclusion(&name),
+                None => state.data.access.finish_exclusion(&name),
             });
         }
     }
@@ -131,7 +128,7 @@ impl GroupState {
     ) {
         self.settle_closure(ctx, socket, effects);
         if self.is_socket_connected(&socket) {
-            ctx.incarnation = self.sessions[&socket].owner;
+            ctx.incarnation = self.data.sessions[&socket].owner;
             effects.push(Effect::Excluded {
                 position: ctx.position,
                 socket,
@@ -145,23 +142,23 @@ impl GroupState {
     /// Returns the entry of the latest step of a split, or 0 if the namespace has been in none. An
     /// older session may have continued in another cell, before the namespace was forced open.
     pub(super) fn last_split_step(&self, namespace: &str) -> u64 {
-        match self.namespaces.get(namespace) {
-            Some(it) if it.frozen_until_us > 0 => self.access.fences().settled_at,
+        match self.data.namespaces.get(namespace) {
+            Some(it) if it.frozen_until_us > 0 => self.data.access.fences().settled_at,
             _ => 0,
         }
     }
 
     /// Rearms the due timer of a session whose namespace is frozen. Returns false otherwise.
     pub(super) fn postpone_expiry(&mut self, socket: &SocketId) -> bool {
-        let session = self.sessions.get(socket);
-        let namespace = session.and_then(|it| self.namespaces.get(&it.namespace));
+        let session = self.data.sessions.get(socket);
+        let namespace = session.and_then(|it| self.data.namespaces.get(&it.namespace));
         let until_us = namespace.map_or(0, |it| it.frozen_until_us);
-        if until_us <= self.log.time_us() {
+        if until_us <= self.data.log.time_us() {
             return false;
         }
-        let window_us = self.settings.resume_window_us().max(POSTPONED_MIN_US);
-        let expires_us = until_us.min(self.log.time_us() + window_us);
-        self.sessions.change(socket, |session| {
+        let window_us = self.data.settings.resume_window_us().max(POSTPONED_MIN_US);
+        let expires_us = until_us.min(self.data.log.time_us() + window_us);
+        self.data.sessions.change(socket, |session| {
             session.presence = Presence::Away { expires_us }
         });
         self.touch(socket, || Touch::Owner);
@@ -171,26 +168,33 @@ impl GroupState {
 
     /// Like [`Self::begin_restored_log`], for the new cell of a split. Leaving namespaces become
     /// arriving. All others are purged, and belong to the old cell.
-    #[doc(hidden)]
     pub fn begin_split_log(&mut self, shared_through: u64, wall_ms: u64) {
         let (epoch, uncertain_before) = (self.epoch(), self.uncertain_before());
         self.begin_restored_log(shared_through, wall_ms);
-        let Some(epoch) = epoch.filter(|_| self.log.has(Feature::Fences)) else {
+        let Some(epoch) = epoch else {
             return;
         };
-        self.access.split_off(SplitOrigin {
+        self.data.access.split_off(SplitOrigin {
             epoch,
             index: shared_through,
-            restored_at: self.log.index(),
+            restored_at: self.data.log.index(),
             uncertain_before,
         });
 
         self.begin_purge(&Patterns::all());
-        while self.access.has_backlog() {
-            self.work = WorkMeter::of_entry(self.features(), None);
+        while self.data.access.has_backlog() {
+            self.work = WorkMeter::of_entry(self.data.log.level(), None);
             self.continue_purges(&mut Vec::new());
         }
         self.work = WorkMeter::default();
         self.commit_records();
+    }
+}
+
+impl StateView {
+    /// Returns the group's fences.
+    #[must_use]
+    pub fn fences(&self) -> &Fences {
+        self.access.fences()
     }
 }

@@ -1,22 +1,16 @@
 //! The checks of all components, for tests and for the simulation. They visit the whole state.
 
-use super::{EntryNotes, GroupState};
-use crate::features::Feature;
+use super::StateView;
 use crate::invariant::ensure;
-use crate::work::WorkMeter;
+use crate::old_rules::OldRule;
 
-impl GroupState {
+impl StateView {
     /// Checks the invariants that hold between entries.
     ///
     /// # Errors
     /// Describes the first invariant that does not hold.
-    #[doc(hidden)]
     pub fn check_invariants(&self) -> Result<(), String> {
-        ensure!(
-            self.work == WorkMeter::default() && self.notes == EntryNotes::default(),
-            "an entry has left its work or its notes behind"
-        );
-        let may_lag = self.log.is_restored() && !self.log.has(Feature::TimersAfterEpoch);
+        let may_lag = self.log.is_restored() && self.log.replays(OldRule::TimersBeforeEpoch);
         ensure!(
             may_lag || !self.records.has_staged(),
             "an entry has left lifecycle records unstored"
@@ -33,7 +27,6 @@ impl GroupState {
     ///
     /// # Errors
     /// Describes the first invariant that does not hold.
-    #[doc(hidden)]
     pub fn check_since(&self, before: &Self) -> Result<(), String> {
         for namespace in self.namespaces.iter() {
             if let Some(earlier) = before.namespaces.get(&namespace.name) {

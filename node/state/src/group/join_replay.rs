@@ -26,23 +26,25 @@ use roomcast_types::ids::{Position, SocketId};
 use super::cursors::checked_position;
 use super::replay::{Owed, Run, merge_runs};
 use super::rooms::distinct;
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::{JoinOutcome, OpResult, Refusal};
-use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::namespaces::NamespaceState;
+use crate::old_rules::{Level, OldRule};
 use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval, Session};
 
 impl GroupState {
-    /// The most memory that a join's replays add to a session. Below level 10, it needs no
-    /// admission.
+    /// The most memory that a join's replays add to a session.
     pub(super) fn replay_bytes(
         &self,
         session: &Session,
         rooms: &[String],
         request: Option<&command::ReplayRequest>,
     ) -> u64 {
-        let Some(request) = request.filter(|_| self.log.has(Feature::MemoryBudgets)) else {
+        if self.data.log.replays(OldRule::OneMemoryBudget) {
+            return 0;
+        }
+        let Some(request) = request else {
             return 0;
         };
         let after = (request.after).filter(|after| self.has_offset(after.epoch, after.index));
@@ -65,13 +67,12 @@ impl GroupState {
         request: command::ReplayRequest,
         by_server: bool,
     ) -> OpResult {
-        let is_enabled = self.log.has(Feature::JoinReplays);
         let position = |after: command::Offset| match self.has_offset(after.epoch, after.index) {
             true => Some(Position::new(after.index, after.op)),
-            false => self.log.end_before_loss(after.epoch),
+            false => self.data.log.end_before_loss(after.epoch),
         };
-        let after = (request.after.and_then(position)).filter(|after| is_enabled && *after < join);
-        let has_last = request.after.is_none() && self.log.has(Feature::RoomRules);
+        let after = (request.after.and_then(position)).filter(|after| *after < join);
+        let has_last = request.after.is_none();
         let last_count = Some(request.last as usize).filter(|count| has_last && *count > 0);
         let rooms = distinct(rooms, |_| true);
         let mut outcome = JoinOutcome {
@@ -79,16 +80,16 @@ impl GroupState {
             complete: after.is_some() || last_count.is_some(),
             replaying: Vec::new(),
         };
-        for id in sessions.iter().filter(|_| is_enabled) {
-            let session = &self.sessions[id];
-            let namespace = &self.namespaces[&session.namespace];
+        for id in sessions {
+            let session = &self.data.sessions[id];
+            let namespace = &self.data.namespaces[&session.namespace];
             let start_of = |room: &str| match last_count {
-                Some(count) => Some(before_last(namespace, room, count, self.log.features())),
+                Some(count) => Some(before_last(namespace, room, count, self.data.log.level())),
                 None => after,
             };
             let has_gap = |room: &str| {
                 start_of(room).is_none_or(|after| {
-                    after < self.log.lost_before()
+                    after < self.data.log.lost_before()
                         || Some(after) < session.member_since(room)
                             && after < namespace.complete_after(room)
                 })
@@ -121,7 +122,7 @@ impl GroupState {
             outcome.complete &= is_complete;
             if !intervals.is_empty() {
                 outcome.replaying.push((*id, session.owner));
-                let session = self.sessions.get_mut(id);
+                let session = self.data.sessions.get_mut(id);
                 let max = CLOSED_INTERVALS_MAX + session.open.len();
                 let discarded = session.replays.get_or_insert_default().add(intervals, max);
                 session.lost_through = session.lost_through.max(discarded.unwrap_or_default());
@@ -142,6 +143,7 @@ impl GroupState {
             checked_position(ctx, trim.last)?,
         );
         let replays = self
+            .data
             .sessions
             .get_mut(&id)
             .replays
@@ -152,7 +154,9 @@ impl GroupState {
         }
         Ok(OpResult::Done)
     }
+}
 
+impl StateView {
     /// Returns the events of a join replay after a point. It examines at most `limit` events.
     /// `through` is the position of the join if the replay ends with this page.
     #[must_use]
@@ -193,32 +197,27 @@ impl GroupState {
             lost,
         })
     }
+}
 
-    /// Converts the five-part form of an offset.
-    pub(super) fn replay_point(
-        &self,
-        join: command::Offset,
-        event: Option<command::Position>,
-    ) -> Option<ReplayPoint> {
-        let event = event.filter(|_| self.log.has(Feature::JoinReplays))?;
-        Some(ReplayPoint {
-            join: Position::new(join.index, join.op),
-            event: Position::new(event.index, event.op),
-        })
-    }
+/// Converts the five-part form of an offset.
+pub(super) fn replay_point(
+    join: command::Offset,
+    event: Option<command::Position>,
+) -> Option<ReplayPoint> {
+    event.map(|event| ReplayPoint {
+        join: Position::new(join.index, join.op),
+        event: Position::new(event.index, event.op),
+    })
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.
-fn before_last(
-    namespace: &NamespaceState,
-    room: &str,
-    count: usize,
-    features: Features,
-) -> Position {
+fn before_last(namespace: &NamespaceState, room: &str, count: usize, level: Level) -> Position {
     let track = namespace.rooms.get(room).map(|room| &room.track);
-    let first = track.and_then(|track| match features.has(Feature::Notices) {
-        true => track.counted(track.counted_len().checked_sub(count)?),
-        false => track.get(track.len().checked_sub(count)?),
+    let first = track.and_then(|track| {
+        if level.replays(OldRule::NoticesAreOrdinaryEvents) {
+            return track.get(track.len().checked_sub(count)?);
+        }
+        track.counted(track.counted_len().checked_sub(count)?)
     });
     first.map_or(Position::ZERO, Position::previous)
 }

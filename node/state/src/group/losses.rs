@@ -7,24 +7,12 @@ use roomcast_proto::command;
 use roomcast_types::ids::Position;
 
 use super::cursors::checked_position;
-use super::{GroupState, OpContext};
+use super::{GroupState, OpContext, StateView};
 use crate::effects::{Effect, OpResult, Refusal};
-use crate::features::Feature;
 use crate::retention::EventMeta;
 use crate::work::{LOOKUPS_PER_UNIT, WorkMeter};
 
 impl GroupState {
-    /// Iterates over the readable events in these entries, with their namespaces. It visits every
-    /// event of the group.
-    #[doc(hidden)]
-    pub fn events_in(&self, entries: &BTreeSet<u64>) -> impl Iterator<Item = (Arc<str>, Position)> {
-        self.namespaces.iter().flat_map(move |namespace| {
-            let positions = namespace.events.readable().map(|event| event.position);
-            let positions = positions.filter(move |position| entries.contains(&position.index));
-            positions.map(move |position| (Arc::clone(&namespace.name), position))
-        })
-    }
-
     /// Marks the events of entries that no log holds any more as dropped, so that no session
     /// resumes with a gap in its events.
     pub fn lose_entries(&mut self, entries: &BTreeSet<u64>) {
@@ -42,8 +30,7 @@ impl GroupState {
         lose: &command::LoseEvent,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.log.has(Feature::LostEvents);
-        let position = checked_position(ctx, lose.position.filter(|_| is_supported))?;
+        let position = checked_position(ctx, lose.position)?;
         let namespace = Arc::from(lose.namespace.as_str());
         let event = self.drop_lost(&namespace, position).ok_or(Refusal::Stale)?;
         effects.push(Effect::Lost {
@@ -56,28 +43,38 @@ impl GroupState {
 
     /// Drops an event if it is readable, and returns it.
     fn drop_lost(&mut self, name: &Arc<str>, position: Position) -> Option<EventMeta> {
-        let namespace = self.namespaces.get(name)?;
+        let namespace = self.data.namespaces.get(name)?;
         let event = namespace
             .events
             .get(position)
             .filter(|it| !it.is_deleted())?
             .clone();
-        let lookups = namespace.sessions.subscribers().len() + self.sessions.pinning().len();
+        let lookups = namespace.sessions.subscribers().len() + self.data.sessions.pinning().len();
         self.work.count(event.work() + lookups / LOOKUPS_PER_UNIT);
         // The rooms record the drop for ordinary sessions. A durable subscriber relies on its
         // pinned events instead, so the loss is recorded in its session.
         for id in self.pending_subscribers(name, &event) {
-            let session = self.sessions.get_mut(&id);
+            let session = self.data.sessions.get_mut(&id);
             session.lost_through = session.lost_through.max(position);
             self.work.count(1);
         }
         self.record_later_drops(name, std::slice::from_ref(&event));
-        self.work.count(self.sessions.remove_pins_of(&event));
-        self.namespaces.cancel_drop(name, position);
-        let moves_mark = self.log.has(Feature::LostEvents);
-        self.change_namespace(name, |namespace| {
-            namespace.transitions().lose(&event, moves_mark)
-        });
+        self.work.count(self.data.sessions.remove_pins_of(&event));
+        self.data.namespaces.cancel_drop(name, position);
+
+        self.change_namespace(name, |namespace| namespace.transitions().lose(&event));
         Some(event)
+    }
+}
+
+impl StateView {
+    /// Iterates over the readable events in these entries, with their namespaces. It visits every
+    /// event of the group.
+    pub fn events_in(&self, entries: &BTreeSet<u64>) -> impl Iterator<Item = (Arc<str>, Position)> {
+        self.namespaces.iter().flat_map(move |namespace| {
+            let positions = namespace.events.readable().map(|event| event.position);
+            let positions = positions.filter(move |position| entries.contains(&position.index));
+            positions.map(move |position| (Arc::clone(&namespace.name), position))
+        })
     }
 }

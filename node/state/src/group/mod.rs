@@ -1,5 +1,5 @@
 //! [`GroupState`], which applies entries by coordinating the components. This file applies the
-//! commands.
+//! commands. All reads are methods of [`StateView`].
 //!
 //! The steps of an entry:
 //!
@@ -22,8 +22,9 @@
 //! - `detach`: registering and detaching an incarnation.
 //! - `configure`, `memory`: changes of the settings, the feature level and the memory limit.
 //! - `epochs`: restores and rollbacks.
+//! - `old_rules`: what differs at the levels that are only replayed.
 //!
-//! The state as a whole:
+//! The state as a whole, mostly through its view:
 //!
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
 //! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
@@ -50,6 +51,7 @@ mod join_replay;
 mod losses;
 mod memory;
 mod moderation;
+mod old_rules;
 mod pins;
 mod publish;
 mod purge;
@@ -63,6 +65,8 @@ pub mod thin;
 mod timers;
 mod tokens;
 mod trials;
+
+use std::ops::Deref;
 
 use bytes::Bytes;
 use prost::Message;
@@ -82,18 +86,18 @@ pub use self::replay::{
 pub use self::rooms::TARGETS_MAX;
 use crate::access::AccessControl;
 use crate::effects::{Effect, WindowCuts};
-use crate::features::{ACCEPTED_LEVEL_MAX, COMMAND_VERSION, FEATURE_LEVEL, Feature};
+use crate::features::{ACCEPTED_LEVEL_MAX, COMMAND_VERSION, FEATURE_LEVEL};
 use crate::group_settings::GroupSettings;
 use crate::log::LogHead;
 use crate::namespaces::{NamespaceState, NamespaceTable};
+use crate::old_rules::OldRule;
 use crate::producers::ProducerTable;
 use crate::records::Records;
 use crate::sessions::SessionTable;
 use crate::settings::Settings;
 use crate::work::WorkMeter;
 
-/// The most target and excluded rooms that the server may name from `Feature::Channels` on. Part
-/// of the format.
+/// The most target and excluded rooms that the server may name. Part of the format.
 pub const SERVER_TARGETS_MAX: usize = 16_384;
 
 /// The most memberships that one operation may change, or sessions that it may select. Every
@@ -132,19 +136,47 @@ pub enum ApplyError {
     },
 }
 
-/// The replicated state of one group. Cloning is O(1).
+/// The replicated state of one group. Its own methods are what an entry, or a restore, can do. It
+/// dereferences to a [`StateView`], which has all reads. Cloning is O(1).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupState {
+    data: StateView,
+    work: WorkMeter,
+    notes: EntryNotes,
+}
+
+/// The components of a group's state between two entries. Its methods only read, so its holder
+/// cannot make replicas diverge. Cloning is O(1), and a clone does not see later entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StateView {
     log: LogHead,
-    pub(crate) settings: GroupSettings,
+    settings: GroupSettings,
     producers: ProducerTable,
     sessions: SessionTable,
     /// Each namespace holds its rooms and its retained events.
     namespaces: NamespaceTable,
     access: AccessControl,
     records: Records,
-    work: WorkMeter,
-    notes: EntryNotes,
+}
+
+impl Deref for GroupState {
+    type Target = StateView;
+
+    fn deref(&self) -> &StateView {
+        &self.data
+    }
+}
+
+impl Default for StateView {
+    fn default() -> Self {
+        GroupState::new().data
+    }
+}
+
+impl From<GroupState> for StateView {
+    fn from(state: GroupState) -> Self {
+        state.data
+    }
 }
 
 /// What the current entry has noted for its own end. It has its default value between entries.
@@ -193,13 +225,15 @@ impl GroupState {
     #[must_use]
     pub fn new() -> Self {
         Self {
-            log: LogHead::default(),
-            settings: GroupSettings::new(Settings::DEFAULT),
-            producers: ProducerTable::default(),
-            sessions: SessionTable::default(),
-            namespaces: NamespaceTable::default(),
-            access: AccessControl::default(),
-            records: Records::default(),
+            data: StateView {
+                log: LogHead::default(),
+                settings: GroupSettings::new(Settings::DEFAULT),
+                producers: ProducerTable::default(),
+                sessions: SessionTable::default(),
+                namespaces: NamespaceTable::default(),
+                access: AccessControl::default(),
+                records: Records::default(),
+            },
             work: WorkMeter::default(),
             notes: EntryNotes::default(),
         }
@@ -229,54 +263,58 @@ impl GroupState {
         if command.version != COMMAND_VERSION {
             return Err(ApplyError::UnknownVersion(command.version));
         }
-        if index <= self.log.index() {
+        if index <= self.data.log.index() {
             return Err(ApplyError::OutOfOrder {
                 index,
-                applied: self.log.index(),
+                applied: self.data.log.index(),
             });
         }
         let level = match &command.body {
-            Some(Body::Founding(bootstrap)) if self.log.identity().is_none() => {
+            Some(Body::Founding(bootstrap)) if self.data.log.identity().is_none() => {
                 bootstrap.feature_level
             }
-            Some(Body::RaiseLevel(raise)) if self.log.identity().is_some() => raise.feature_level,
+            Some(Body::RaiseLevel(raise)) if self.data.log.identity().is_some() => {
+                raise.feature_level
+            }
             _ => 0,
         };
         if level > ACCEPTED_LEVEL_MAX {
             return Err(ApplyError::UnknownLevel(level));
         }
-        let batch = match &command.body {
+        let mut batch = match &command.body {
             Some(Body::Batch(bytes)) => Some(decode_batch(bytes)?),
             Some(Body::Kept(_)) => return Err(ApplyError::Trimmed),
             _ => None,
         };
 
+        debug_assert!(
+            self.work == WorkMeter::default() && self.notes == EntryNotes::default(),
+            "an earlier change has left its work or its notes behind"
+        );
+        let mut body = command.body.clone();
+        if self.feature_level() < FEATURE_LEVEL {
+            old_rules::omit_later_fields(&self.data.log, &mut body, batch.as_mut());
+        }
+
         let mut effects = Vec::new();
-        self.log.advance(index, command);
+        self.data.log.advance(index, command);
         let ctx = OpContext {
             position: Position::new(index, 0),
             incarnation: 0,
             wall_ms: command.wall_ms,
         };
         let operations = batch.as_ref().map(|batch| batch.ops.len());
-        self.work = WorkMeter::of_entry(self.features(), operations);
+        self.work = WorkMeter::of_entry(self.data.log.level(), operations);
         let changes_header = !matches!(
             command.body,
             None | Some(Body::Batch(_) | Body::MemoryLimit(_))
         );
-        if self.epoch().is_some() || !self.log.has(Feature::TimersAfterEpoch) {
+        if self.epoch().is_some() {
             self.run_timers(ctx, &mut effects);
-        }
-        match (self.epoch(), &command.body) {
-            (Some(_), body) => {
-                self.run_body(ctx, body.as_ref(), batch, &mut effects);
-                self.continue_backlog(ctx, &mut effects);
-            }
-            (None, Some(Body::Founding(bootstrap))) => {
-                self.bootstrap(bootstrap, &mut effects);
-                (self.access.revocations_mut()).date_restore(command.wall_ms / 1000);
-            }
-            (None, _) => {}
+            self.run_body(ctx, body.as_ref(), batch, &mut effects);
+            self.continue_backlog(ctx, &mut effects);
+        } else {
+            self.await_epoch(ctx, body.as_ref(), &mut effects);
         }
         self.count_sessions();
         self.work = WorkMeter::default();
@@ -284,7 +322,7 @@ impl GroupState {
         Ok(AppliedEntry {
             effects,
             is_tick: command.body.is_none(),
-            changes_header: changes_header || self.access.fences().changed_at == index,
+            changes_header: changes_header || self.data.access.fences().changed_at == index,
             cuts: notes.cuts,
             journal: notes.journal,
         })
@@ -306,7 +344,7 @@ impl GroupState {
                 self.run_timers(ctx, effects);
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),
-            Some(Body::GiveNode(give)) => self.log.assign_node_id(*give),
+            Some(Body::GiveNode(give)) => self.data.log.assign_node_id(*give),
             Some(Body::MemoryLimit(limit)) => self.limit_memory(*limit),
             Some(Body::NewEpoch(new)) => self.begin_epoch(ctx, *new, effects),
             Some(Body::Batch(_)) => {
@@ -316,9 +354,20 @@ impl GroupState {
         }
     }
 
+    /// A new or restored log applies nothing until a `Founding` command brings its epoch.
+    fn await_epoch(&mut self, ctx: OpContext, body: Option<&Body>, effects: &mut Vec<Effect>) {
+        if self.data.log.replays(OldRule::TimersBeforeEpoch) {
+            self.run_timers(ctx, effects);
+        }
+        if let Some(Body::Founding(bootstrap)) = body {
+            self.bootstrap(bootstrap, effects);
+            (self.data.access.revocations_mut()).date_restore(ctx.wall_ms / 1000);
+        }
+    }
+
     fn bootstrap(&mut self, bootstrap: &command::Founding, effects: &mut Vec<Effect>) {
-        let is_restored = self.log.identity().is_some();
-        let group = self.log.bootstrap(bootstrap);
+        let is_restored = self.data.log.identity().is_some();
+        let group = self.data.log.bootstrap(bootstrap);
         effects.push(Effect::Founded {
             epoch: bootstrap.epoch,
             group,
@@ -327,27 +376,26 @@ impl GroupState {
             return;
         }
         if let Some(proposed) = &bootstrap.settings {
-            self.settings = GroupSettings::new(self.settings.merged(proposed, &self.log));
+            self.data.settings = GroupSettings::new(self.data.settings.merged(proposed));
         }
-        self.namespaces
-            .adopt_rules(&self.settings.room_rules, self.log.features());
-        if self.log.has(Feature::Slices) {
-            self.producers
-                .set_sweep_sessions_max(bootstrap.sweep_sessions_max);
-        }
+        self.adopt_room_rules();
+        self.data
+            .producers
+            .set_sweep_sessions_max(bootstrap.sweep_sessions_max);
     }
 
     /// Returns a namespace, creating it if necessary. The caller must then call
     /// [`Self::reconcile_namespace`], unless the namespace existed and its sessions, events and
     /// keys are unchanged.
     fn namespace_mut(&mut self, name: &str) -> &mut NamespaceState {
-        self.namespaces
-            .get_or_create(name, &self.settings, self.log.features())
+        self.data
+            .namespaces
+            .get_or_create(name, &self.data.settings, self.data.log.level())
     }
 
     /// Changes a namespace, if it exists, and then calls [`Self::reconcile_namespace`].
     fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut NamespaceState)) {
-        if let Some(namespace) = self.namespaces.get_mut(name) {
+        if let Some(namespace) = self.data.namespaces.get_mut(name) {
             change(namespace);
             self.reconcile_namespace(name);
         }
@@ -356,7 +404,7 @@ impl GroupState {
     /// Restores a namespace's invariants after a change, and pins or drops the events that have
     /// left retention.
     fn reconcile_namespace(&mut self, name: &str) {
-        while let Some(leaving) = self.namespaces.reconcile(name, &self.settings) {
+        while let Some(leaving) = self.data.namespaces.reconcile(name, &self.data.settings) {
             self.pin_or_drop(name, leaving);
         }
     }
@@ -378,7 +426,7 @@ fn reject_unknown_body(entry: &Bytes) -> Result<(), ApplyError> {
 
 #[cfg(test)]
 mod tests {
-    use roomcast_proto::command::{Command, Founding, GiveNode, RaiseLevel};
+    use roomcast_proto::command::{Command, Founding, GiveNode};
     use roomcast_types::ids::NodeId;
 
     use super::*;
@@ -402,20 +450,11 @@ mod tests {
         let mut state = GroupState::new();
         let founding = Founding {
             epoch: 1,
-            feature_level: Feature::Permissions.level(),
+            feature_level: FEATURE_LEVEL,
             ..Founding::default()
         };
         apply(&mut state, 1, Body::Founding(founding));
-        apply(&mut state, 2, give(4, 9));
-        assert_eq!(state.given_node(), GivenNode::default(), "not understood");
-        let without = GroupState::decode(&state.encode()).unwrap();
-        assert_eq!(without, state);
-        let feature_level = Feature::Gateways.level();
-        apply(
-            &mut state,
-            3,
-            Body::RaiseLevel(RaiseLevel { feature_level }),
-        );
+
         apply(&mut state, 4, give(4, 1));
         for (index, later) in [(5, give(4, 2)), (6, give(3, 3))] {
             apply(&mut state, index, later);

@@ -13,10 +13,9 @@ use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
 use roomcast_types::ids::Position;
 
-use super::GroupState;
+use super::{GroupState, StateView};
 use crate::access::{RevocationExtent, Revoked, token_id};
 use crate::effects::{OpResult, Refusal};
-use crate::features::Feature;
 use crate::retention::{EventKind, EventMeta};
 
 impl GroupState {
@@ -26,16 +25,9 @@ impl GroupState {
         &mut self,
         delete: &command::DeleteEvent,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.log.has(Feature::UntrustedUsers);
-        let offset = delete.offset.filter(|_| is_supported);
-        let offset = offset.ok_or(Refusal::Invalid)?;
+        let offset = delete.offset.ok_or(Refusal::Invalid)?;
         self.delete_at(&delete.namespace, offset, EventKind::Deleted)?;
         Ok(OpResult::Done)
-    }
-
-    /// Returns the event whose deletion a publish announces.
-    pub(super) fn deletion_of(&self, publish: &command::Publish) -> Option<command::Offset> {
-        (publish.deletes).filter(|_| self.log.has(Feature::Moderation))
     }
 
     /// Returns a retained or pinned event, even if it is deleted. A notice cannot be deleted,
@@ -46,7 +38,7 @@ impl GroupState {
         offset: command::Offset,
     ) -> Result<&EventMeta, Refusal> {
         let position = Position::new(offset.index, offset.op);
-        let namespace = self.namespaces.get(namespace);
+        let namespace = self.data.namespaces.get(namespace);
         let event = namespace.and_then(|namespace| namespace.events.get(position));
         let event = event.filter(|_| self.has_offset(offset.epoch, offset.index));
         let event = event.filter(|event| event.kind != EventKind::Notice);
@@ -62,7 +54,7 @@ impl GroupState {
         let event = self.deletable_event(namespace, offset)?;
         let (position, work) = (event.position, event.work());
         self.work.count(work);
-        let now_us = self.log.time_us();
+        let now_us = self.data.log.time_us();
         self.change_namespace(namespace, |namespace| {
             namespace.transitions().delete(position, kind, now_us)
         });
@@ -74,16 +66,17 @@ impl GroupState {
         &mut self,
         lift: &command::LiftRevocation,
     ) -> Result<OpResult, Refusal> {
-        let is_supported = self.log.has(Feature::UntrustedUsers);
-        let revoked = match lift.whose.as_ref().filter(|_| is_supported) {
+        let revoked = match &lift.whose {
             Some(Whose::Identity(identity)) => Revoked::Identity(identity.as_str().into()),
             Some(Whose::TokenId(id)) => Revoked::Token(token_id(id)),
             None => return Err(Refusal::Invalid),
         };
-        let lifted = self.access.revocations_mut().remove(revoked);
+        let lifted = self.data.access.revocations_mut().remove(revoked);
         lifted.map(|_| OpResult::Done).ok_or(Refusal::Stale)
     }
+}
 
+impl StateView {
     /// Returns the revocation of an identity or a token.
     #[must_use]
     pub fn revocation(&self, revoked: &Revoked) -> Option<RevocationExtent> {

@@ -9,7 +9,7 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::{GroupState, OpContext};
 use crate::effects::Effect;
-use crate::features::Feature;
+use crate::old_rules::OldRule;
 use crate::retention::EventMeta;
 use crate::work::LOOKUPS_PER_UNIT;
 
@@ -21,6 +21,7 @@ impl GroupState {
             let pending = self.pending_subscribers(name, &event);
             self.work.count_pins(pending.len());
             let namespace = self
+                .data
                 .namespaces
                 .get_mut(name)
                 .expect("the event has left this namespace");
@@ -35,10 +36,12 @@ impl GroupState {
             }
             namespace.transitions().pin(event.clone(), pending.len());
             for id in pending {
-                if self.sessions.pin(&id, &event, self.cursor(&id)) {
+                if self.data.sessions.pin(&id, &event, self.cursor(&id)) {
                     self.record_earlier_drops(&id);
                 }
-                self.sessions.note_if_over_limit(id, &self.settings);
+                self.data
+                    .sessions
+                    .note_if_over_limit(id, &self.data.settings);
             }
         }
         self.record_later_drops(name, &before_pinned);
@@ -47,8 +50,8 @@ impl GroupState {
     /// Records in a subscriber what its rooms have dropped before its first pinned event. A room
     /// cannot tell that later, because it goes on to drop events from after a leave.
     pub(super) fn record_earlier_drops(&mut self, id: &SocketId) {
-        let session = &self.sessions[id];
-        let namespace = self.namespaces.get(&session.namespace);
+        let session = &self.data.sessions[id];
+        let namespace = self.data.namespaces.get(&session.namespace);
         let (Some(namespace), Some(cursor)) = (namespace, self.cursor(id)) else {
             return;
         };
@@ -66,7 +69,7 @@ impl GroupState {
     /// Records dropped events in their subscribers that still have pinned events.
     /// One entry can release a long backlog, so each subscriber is visited once for all events.
     pub(super) fn record_later_drops(&mut self, name: &str, events: &[EventMeta]) {
-        if events.is_empty() || self.sessions.pinning().is_empty() {
+        if events.is_empty() || self.data.sessions.pinning().is_empty() {
             return;
         }
         let mut drops: BTreeMap<&Arc<str>, BTreeSet<Position>> = BTreeMap::new();
@@ -78,13 +81,13 @@ impl GroupState {
         for id in self.possible_subscribers(name, drops.keys().copied()) {
             let Some(cursor) = self
                 .cursor(&id)
-                .filter(|_| self.sessions.pinning().contains(&id))
+                .filter(|_| self.data.sessions.pinning().contains(&id))
             else {
                 continue;
             };
             self.work
-                .count(self.sessions[&id].work().div_ceil(LOOKUPS_PER_UNIT));
-            let intervals = self.sessions[&id].unfinished_intervals(cursor);
+                .count(self.data.sessions[&id].work().div_ceil(LOOKUPS_PER_UNIT));
+            let intervals = self.data.sessions[&id].unfinished_intervals(cursor);
             let inside = intervals.filter_map(|(room, from, to)| {
                 let end = to.map_or(Bound::Unbounded, Bound::Excluded);
                 let last = drops.get(room)?.range((Bound::Unbounded, end)).next_back();
@@ -97,15 +100,18 @@ impl GroupState {
     }
 
     fn record_drop(&mut self, id: &SocketId, position: Position) {
-        if self.log.has(Feature::SafeResumes) && position > self.sessions[id].lost_through {
-            self.sessions.get_mut(id).lost_through = position;
+        if self.data.log.replays(OldRule::PinsCountAsDropped) {
+            return;
+        }
+        if position > self.data.sessions[id].lost_through {
+            self.data.sessions.get_mut(id).lost_through = position;
         }
     }
 
     /// Returns the durable subscribers that an event is addressed to and that have not acknowledged
     /// it.
     pub(super) fn pending_subscribers(&self, name: &str, event: &EventMeta) -> BTreeSet<SocketId> {
-        let namespace = self.namespaces.get(name);
+        let namespace = self.data.namespaces.get(name);
         let least =
             namespace.and_then(|namespace| self.least_of(namespace.sessions.subscriber_cursors()));
         if least.is_none_or(|least| least >= event.position) {
@@ -113,11 +119,15 @@ impl GroupState {
         }
         let mut pending = self.possible_subscribers(name, event.rooms.iter());
         if event.rooms.is_empty() {
-            pending.extend(self.namespaces[name].sessions.subscribers().values());
+            pending.extend(self.data.namespaces[name].sessions.subscribers().values());
         }
         pending.retain(|id| {
             self.cursor(id) < Some(event.position)
-                && self.sessions.get(id).is_some_and(|s| s.is_recipient(event))
+                && self
+                    .data
+                    .sessions
+                    .get(id)
+                    .is_some_and(|s| s.is_recipient(event))
         });
         pending
     }
@@ -129,7 +139,7 @@ impl GroupState {
         rooms: impl Iterator<Item = &'a Arc<str>>,
     ) -> BTreeSet<SocketId> {
         let mut all = BTreeSet::new();
-        let Some(namespace) = self.namespaces.get(name) else {
+        let Some(namespace) = self.data.namespaces.get(name) else {
             return all;
         };
         for room in rooms.filter_map(|r| namespace.rooms.get(r)) {
@@ -141,7 +151,7 @@ impl GroupState {
 
     /// Unpins a session's events up to its cursor.
     pub(super) fn unpin_acknowledged(&mut self, id: &SocketId) {
-        if self.sessions.pinning().contains(id)
+        if self.data.sessions.pinning().contains(id)
             && let Some(cursor) = self.cursor(id)
         {
             self.unpin_through(id, cursor);
@@ -150,7 +160,7 @@ impl GroupState {
 
     /// Unpins the events of a subscriber that has pins, up to a position.
     pub(super) fn unpin_through(&mut self, id: &SocketId, through: Position) {
-        let unpinned = self.sessions.take_pins_through(id, through);
+        let unpinned = self.data.sessions.take_pins_through(id, through);
         self.unpin_events(id, unpinned);
     }
 
@@ -161,7 +171,7 @@ impl GroupState {
             return;
         }
         self.work.count_pins(unpinned.len());
-        let name = Arc::clone(&self.sessions[id].namespace);
+        let name = Arc::clone(&self.data.sessions[id].namespace);
         let (mut bytes, mut dropped, mut deferred) = (0, Vec::new(), Vec::new());
         let mut allowance = self.allowance();
         self.change_namespace(&name, |namespace| {
@@ -177,14 +187,15 @@ impl GroupState {
             }
         });
         self.work.count(allowance.spent);
-        self.namespaces.defer_drops(&name, deferred);
+        self.data.namespaces.defer_drops(&name, deferred);
         self.record_later_drops(&name, &dropped);
-        self.sessions.subtract_pinned_bytes(id, bytes);
+        self.data.sessions.subtract_pinned_bytes(id, bytes);
     }
 
     /// Drops the events of the backlog that have lost their last pin, within the entry's allowance.
     pub(super) fn drop_released(&mut self) {
-        while let Some((name, dropped)) = self.namespaces.drop_released(&mut self.work.backlog) {
+        while let Some((name, dropped)) = self.data.namespaces.drop_released(&mut self.work.backlog)
+        {
             self.reconcile_namespace(&name);
             self.record_later_drops(&name, &dropped);
         }
@@ -192,13 +203,13 @@ impl GroupState {
 
     /// Records whether a durable subscriber may have pending events in rooms that it has left.
     pub(super) fn update_leavers(&mut self, id: &SocketId) {
-        let session = &self.sessions[id];
-        let is_listed = self.namespaces[&session.namespace]
+        let session = &self.data.sessions[id];
+        let is_listed = self.data.namespaces[&session.namespace]
             .sessions
             .leavers()
             .contains(id);
         if is_listed != session.is_leaver()
-            && let Some(namespace) = self.namespaces.get_mut(&session.namespace)
+            && let Some(namespace) = self.data.namespaces.get_mut(&session.namespace)
         {
             namespace.sessions.update_leaver(session);
         }
@@ -208,14 +219,14 @@ impl GroupState {
     pub(super) fn end_over_limit(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
         let position = Position::new(ctx.position.index, u32::MAX);
         while self.work.backlog.is_available()
-            && let Some(id) = self.sessions.pop_over_limit()
+            && let Some(id) = self.data.sessions.pop_over_limit()
         {
             self.work
                 .backlog
-                .spend(self.sessions.get(&id).map_or(1, |it| it.work()));
+                .spend(self.data.sessions.get(&id).map_or(1, |it| it.work()));
             // The subscriber may have acknowledged enough events in the meantime.
             self.unpin_acknowledged(&id);
-            if let Some(limit) = self.sessions.exceeded_limit(&id, &self.settings) {
+            if let Some(limit) = self.data.sessions.exceeded_limit(&id, &self.data.settings) {
                 self.end_at_limit(position, &id, limit, effects);
             }
         }
@@ -223,10 +234,13 @@ impl GroupState {
 
     /// Unpins the events that are no longer addressed to a durable subscriber.
     pub(super) fn unpin_unaddressed(&mut self, id: &SocketId) {
-        let namespace = &self.namespaces[&self.sessions[id].namespace];
-        let unaddressed = self.sessions.take_unaddressed_pins(id, &namespace.events);
+        let namespace = &self.data.namespaces[&self.data.sessions[id].namespace];
+        let unaddressed = self
+            .data
+            .sessions
+            .take_unaddressed_pins(id, &namespace.events);
         self.work
-            .count(self.sessions[id].spared_count() / LOOKUPS_PER_UNIT);
+            .count(self.data.sessions[id].spared_count() / LOOKUPS_PER_UNIT);
         self.unpin_events(id, unaddressed);
     }
 }

@@ -9,25 +9,20 @@ use roomcast_types::ids::{Position, SocketId};
 use super::rooms::{TARGETS_MAX, distinct};
 use super::sessions::bytes16;
 use super::{GroupState, OpContext};
-use crate::effects::{AckRequest, Effect, Event, OpResult, Refusal, Source, WindowCuts};
-use crate::features::Feature;
+use crate::effects::{AckRequest, Effect, Event, OpResult, Refusal, Source};
 use crate::footprint;
 use crate::memory::Growth;
 use crate::namespaces::{KeyName, KeyRecord, KeyScope, NamespaceState, body_digest};
+use crate::old_rules::OldRule;
 use crate::retention::{EventKind, EventMeta, Targets};
-use crate::work::Allowance;
 
 /// The bytes that retention charges per event in addition to payload and names: its metadata in the
 /// state and its framing in the log. Part of the format.
-const EVENT_BYTES: u64 = 64;
+pub(super) const EVENT_BYTES: u64 = 64;
 
 /// The bytes that retention charges per target or excluded room in addition to the name: one slot
 /// in the event's list and one in the room's track. Part of the format.
 const NAME_BYTES: u64 = 32;
-
-/// A publish charges at most this many times the keys and events that it can displace. That spreads
-/// the work for a namespace that was full when its group got shares. Part of the format.
-const CHARGE_RATE: usize = 2;
 
 /// The size of a publish in the log, excluding payload and names.
 const LOGGED_BYTES: u64 = 24;
@@ -69,29 +64,30 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let scope = self.check_publisher(ctx, &publish)?;
-        if payload_bytes(&publish) > u64::from(self.settings.event_bytes_max) {
+        if payload_bytes(&publish) > u64::from(self.data.settings.event_bytes_max) {
             return Err(Refusal::TooLarge);
         }
         self.check_targets(&publish)?;
         self.mark_handler_key(&mut publish, &scope)?;
         self.check_age(&publish, &scope)?;
         self.check_order(&publish, &scope)?;
-        let deletion = self.deletion_of(&publish);
+        let deletion = publish.deletes;
         if let Some(offset) = deletion
             && let Some(first) = self.check_notice(&publish, offset)?
         {
             return Ok(OpResult::Duplicate { first });
         }
-        self.namespaces
-            .check_count(&publish.namespace, &self.settings)?;
-        let known = self.namespaces.get(&publish.namespace);
+        self.data
+            .namespaces
+            .check_count(&publish.namespace, &self.data.settings)?;
+        let known = self.data.namespaces.get(&publish.namespace);
         let pins = known.map_or(0, |namespace| self.pins_for(&publish, namespace));
         let admitted = self.admit_publish(&publish, &scope, pins);
         let Some(offset) = deletion else {
             admitted?;
             return self.add_event(ctx, publish, (scope, pins), effects);
         };
-        if !self.log.has(Feature::Notices) {
+        if self.data.log.replays(OldRule::NoticesAreOrdinaryEvents) {
             admitted?;
         }
         self.delete_at(&publish.namespace, offset, EventKind::Announced)?;
@@ -113,20 +109,11 @@ impl GroupState {
         (scope, pins): (KeyScope, u64),
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let known = self.namespaces.get(&publish.namespace);
+        let known = self.data.namespaces.get(&publish.namespace);
         let deposit = known.map_or(0, |namespace| self.deposit_for(&publish, namespace, &scope));
-        let (pace, is_notice) = (self.count_pace(), self.deletion_of(&publish).is_some());
-
-        let (capacity, keys_max) = (self.settings.event_capacity(), self.settings.keys_max);
-        let has_shares = self.log.has(Feature::UntrustedUsers);
-        let owner = if has_shares { scope.owner() } else { None };
-        let at_us = self.log.time_us();
-        let window = (at_us, self.settings.resume_window_us());
-        let position = ctx.position;
-        let (mut cuts, mut keys) = (WindowCuts::default(), 0);
-        let is_bounded = self.log.has(Feature::BoundedEntries);
+        let (pace, at_us, position) = (self.count_pace(), self.data.log.time_us(), ctx.position);
+        let owner = scope.owner();
         let namespace = self.namespace_mut(&publish.namespace);
-        let (mut turn, rate) = eviction_limits(namespace, is_bounded);
         if let Some(key) = &publish.key {
             let name = KeyName {
                 scope,
@@ -140,9 +127,6 @@ impl GroupState {
             if let Some(first) = remember_key(namespace, name, record)? {
                 return Ok(OpResult::Duplicate { first });
             }
-            keys = namespace
-                .keys
-                .shrink(keys_max, has_shares.then_some(rate), &mut turn);
         }
         let name = Arc::clone(&namespace.name);
         let rooms = match publish.request {
@@ -152,26 +136,19 @@ impl GroupState {
             Some(_) => intern_all(&publish.rooms, |room| namespace.rooms.intern(room)),
         };
         let except = intern_all(&publish.except, |room| namespace.rooms.intern(room));
-        if publish.request.is_none() {
+        let retained = publish.request.is_none().then(|| {
             let names = rooms.iter().chain(&except);
             let bytes = payload_bytes(&publish) + publish.sender.len() as u64 + charge(names);
             let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-            let rooms = match has_shares {
-                true => Targets::busiest_first(&rooms, &namespace.rooms),
-                false => rooms.as_slice().into(),
-            };
+            let rooms = Targets::busiest_first(&rooms, &namespace.rooms);
             let mut event = EventMeta::new(position, at_us, bytes, rooms, owner, deposit);
-            if is_notice {
+            if publish.deletes.is_some() {
                 event.kind = EventKind::Notice;
             }
             namespace.reserved_pins.add(pins, pace);
-            let mut transitions = namespace.transitions();
-            transitions.record(event, &mut turn);
-            let displaced = bytes.div_ceil(EVENT_BYTES as u32) as usize;
-            let charges_max = has_shares.then_some(rate.saturating_mul(displaced));
-            cuts = transitions.enforce_size(capacity, charges_max, window, &mut turn);
-        }
-        self.finish_evictions(&name, rooms.len(), turn, &WindowCuts { keys, ..cuts });
+            event
+        });
+        self.retain(&name, &rooms, retained, publish.key.is_some());
         self.route_event(position, &name, &rooms);
         let event = self.event_of(ctx, publish, name, rooms, except);
         effects.push(Effect::Published(event));
@@ -201,7 +178,7 @@ impl GroupState {
 
     fn knows_key(&self, namespace: &str, scope: &KeyScope, key: &str) -> bool {
         let (scope, key) = (scope.clone(), key.into());
-        let namespace = self.namespaces.get(namespace);
+        let namespace = self.data.namespaces.get(namespace);
         namespace.is_some_and(|namespace| namespace.keys.get(&KeyName { scope, key }).is_some())
     }
 
@@ -210,17 +187,9 @@ impl GroupState {
         key.is_some_and(|key| self.knows_key(&publish.namespace, scope, key))
     }
 
-    /// Returns the keys of the publishes that must precede this one.
-    pub(super) fn predecessors_of<'a>(&self, publish: &'a command::Publish) -> &'a [String] {
-        match self.log.has(Feature::PublishOrder) {
-            true => &publish.after_keys,
-            false => &[],
-        }
-    }
-
     /// A retry is never out of order, because that would say that it was not written.
     fn check_order(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
-        let keys = self.predecessors_of(publish);
+        let keys = &publish.after_keys;
         if keys.len() > AFTER_KEYS_MAX {
             return Err(Refusal::Limit);
         }
@@ -238,7 +207,10 @@ impl GroupState {
         publish: &mut command::Publish,
         scope: &KeyScope,
     ) -> Result<(), Refusal> {
-        let is_shared = *scope != KeyScope::Server && self.log.has(Feature::HandlerKeys);
+        if self.data.log.replays(OldRule::SharedHandlerKeys) {
+            return Ok(());
+        }
+        let is_shared = *scope != KeyScope::Server;
         match publish.key.as_mut().filter(|_| is_shared) {
             Some(key) if publish.by_server => key.insert(0, HANDLER_MARK),
             Some(key) if key.starts_with(HANDLER_MARK) => return Err(Refusal::Invalid),
@@ -252,15 +224,19 @@ impl GroupState {
     /// it would have expired.
     fn check_age(&self, publish: &command::Publish, scope: &KeyScope) -> Result<(), Refusal> {
         let states_age = publish.age_ms > 0 && publish.key.is_some() && *scope == KeyScope::Server;
-        if !states_age || !self.log.has(Feature::RetryAges) || self.is_retry(publish, scope) {
+        if !states_age || self.is_retry(publish, scope) {
             return Ok(());
         }
         let age_ms = u64::from(publish.age_ms) + RETRY_TRANSIT_MS;
-        let first_us = self.log.time_us().saturating_sub(age_ms * 1_000);
-        let keys = self.namespaces.get(&publish.namespace).map(|it| &it.keys);
+        let first_us = self.data.log.time_us().saturating_sub(age_ms * 1_000);
+        let keys = self
+            .data
+            .namespaces
+            .get(&publish.namespace)
+            .map(|it| &it.keys);
         let evicted_until_us =
-            keys.and_then(|it| it.server_evicted_until_us(self.settings.keys_max));
-        match age_ms >= self.settings.key_window_ms || evicted_until_us >= Some(first_us) {
+            keys.and_then(|it| it.server_evicted_until_us(self.data.settings.keys_max));
+        match age_ms >= self.data.settings.key_window_ms || evicted_until_us >= Some(first_us) {
             true => Err(Refusal::KeyExpired),
             false => Ok(()),
         }
@@ -342,12 +318,13 @@ impl GroupState {
             return Err(Refusal::Invalid);
         }
         if publish.socket.is_none() {
-            let former = publish.former.as_ref();
-            let Some(former) = former.filter(|_| self.log.has(Feature::FormerSockets)) else {
+            let Some(former) = &publish.former else {
                 return Ok(KeyScope::Server);
             };
             let (id, identity) = (SocketId(bytes16(&former.id)?), former.identity.as_deref());
-            (self.access).check_token(&self.log, identity, former.token.as_ref())?;
+            self.data
+                .access
+                .check_token(identity, former.token.as_ref())?;
             return Ok(identity.map_or(KeyScope::Session(id), |it| KeyScope::Identity(it.into())));
         }
         let session = self.owned_session(ctx, publish.socket.as_ref())?;
@@ -361,17 +338,6 @@ impl GroupState {
     }
 }
 
-/// Returns the allowance for a publish's first turn of evictions, and its [`CHARGE_RATE`].
-fn eviction_limits(namespace: &NamespaceState, is_bounded: bool) -> (Allowance, usize) {
-    match is_bounded {
-        true => (
-            Allowance::of_turn(namespace.sessions.subscribers().len()),
-            usize::MAX,
-        ),
-        false => (Allowance::UNLIMITED, CHARGE_RATE),
-    }
-}
-
 /// Returns the shared copies of room names, without duplicates.
 fn intern_all(rooms: &[String], mut intern: impl FnMut(&str) -> Arc<str>) -> Vec<Arc<str>> {
     match rooms {
@@ -382,10 +348,7 @@ fn intern_all(rooms: &[String], mut intern: impl FnMut(&str) -> Arc<str>) -> Vec
 }
 
 /// Returns the size of the payload, which `event_bytes_max` limits.
-pub(super) fn payload_bytes(publish: &command::Publish) -> u64 {
-    if let Some(omitted) = &publish.omitted {
-        return u64::from(omitted.bytes);
-    }
+fn payload_bytes(publish: &command::Publish) -> u64 {
     let attachments = publish.attachments.iter().map(Bytes::len);
     (publish.event.len() + attachments.sum::<usize>()) as u64
 }

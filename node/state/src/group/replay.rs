@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
 
-use super::GroupState;
+use super::StateView;
 use crate::format::{wire_enum, wire_struct};
 use crate::namespaces::NamespaceState;
 use crate::records::{LifecycleKind, LifecycleRecord};
@@ -20,7 +20,7 @@ use crate::sessions::Session;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owed {
     /// The replayable events of the session's rooms, in ascending order, without duplicates. The
-    /// reader must apply exclusions itself; see [`GroupState::is_excepted`].
+    /// reader must apply exclusions itself; see [`StateView::is_excepted`].
     pub positions: Vec<Position>,
     /// Where the next page starts. This page and earlier ones cover every pending event up to here.
     pub through: Position,
@@ -172,7 +172,7 @@ impl NamespaceState {
     }
 }
 
-impl GroupState {
+impl StateView {
     /// Returns at most `limit` pending events of a session after `after`. Returns `None` if the
     /// session is away or has another generation; the reader must then stop delivering.
     #[must_use]

@@ -14,9 +14,6 @@
 //! names the session's generation instead. The operation is *late* if the session that it would
 //! take over, replace, end or evict was created or resumed after that. Apply rejects a late
 //! operation.
-//!
-//! Below feature level 10, only a durable subscriber stores the position of its last resume, and
-//! evictions are not checked. A late resume is then accepted if it keeps the rooms and the token.
 
 use std::sync::Arc;
 
@@ -25,13 +22,15 @@ use roomcast_proto::command::resume::Offset;
 use roomcast_types::ids::{Pid, Position, SocketId};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
+use super::join_replay::replay_point;
 use super::sessions::bytes16;
 use super::thin::Touch;
-use super::{GroupState, OpContext};
+use super::tokens::void_grants;
+use super::{GroupState, OpContext, StateView};
 use crate::access::AllowedRooms;
 use crate::effects::{Effect, OpResult, Refusal, ResumeRefusal, Verdict};
-use crate::features::Feature;
 use crate::namespaces::NamespaceState;
+use crate::old_rules::OldRule;
 use crate::records::LifecycleKind;
 use crate::sessions::{Presence, RemovalCause, ReplayPoint, Session, SubscriberName};
 
@@ -46,13 +45,12 @@ impl GroupState {
         resume: &command::Resume,
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
-        let token = self.access.check_token(
-            &self.log,
-            resume.identity.as_deref(),
-            resume.token.as_ref(),
-        )?;
+        let token = self
+            .data
+            .access
+            .check_token(resume.identity.as_deref(), resume.token.as_ref())?;
         // A move checks no permissions, so it must not save a connection that is to be closed.
-        let is_closing = |session: &Session| self.sessions.is_closing(&session.id);
+        let is_closing = |session: &Session| self.data.sessions.is_closing(&session.id);
         if resume.moved && self.find_resumable(resume).is_ok_and(is_closing) {
             return Err(Refusal::Stale);
         }
@@ -65,23 +63,14 @@ impl GroupState {
             Ok(decision) => decision,
             Err(reason) => return Ok(OpResult::Resume(Verdict::NotRecovered(reason))),
         };
-        let session = &self.sessions[&socket];
-        let is_late = self.is_late_resume(session, resume);
-        let loses_something = restricted.is_some() || token.as_deref() != session.token();
-        if is_late && (resume.moved || loses_something || self.log.has(Feature::LateAttempts)) {
-            return Err(Refusal::Stale);
-        }
-        // A move checks no permissions, so it must not undo the closure for a revoked room token.
-        if resume.moved && !session.is_connected() && self.log.has(Feature::LateAttempts) {
-            return Err(Refusal::Stale);
-        }
-        // A late resume may be an earlier attempt of the client that is connected now.
-        let is_takeover = session.subscription.is_some() && !resume.moved && !is_late;
-        let loss = self.unconfirmed_loss(session, resume);
-        let loss = loss.filter(|_| !resume.moved && self.log.has(Feature::JoinReplays));
+        let session = &self.data.sessions[&socket];
+        let is_takeover = self.check_attempt(session, resume)?;
+        let loss = self
+            .unconfirmed_loss(session, resume)
+            .filter(|_| !resume.moved);
         let has_replays = session.replays.is_some();
         let left = restricted.map(|restricted| self.restrict(ctx.position, restricted, effects));
-        for room in self.void_grants(resume) {
+        for room in void_grants(resume) {
             self.remove_grant(&socket, room);
         }
         if !resume.moved {
@@ -94,7 +83,7 @@ impl GroupState {
                 self.store_removal(ctx.position, &socket, &left, cause);
             }
         }
-        if has_replays && let Some(replays) = &mut self.sessions.get_mut(&socket).replays {
+        if has_replays && let Some(replays) = &mut self.data.sessions.get_mut(&socket).replays {
             replays.resumed = point;
         }
         let verdict = self.take_over(ctx, socket, (start, loss), is_takeover, resume, effects);
@@ -113,7 +102,11 @@ impl GroupState {
         loss: Option<ResumeRefusal>,
         resume: &command::Resume,
     ) {
-        let (session, features) = (&self.sessions[socket], self.log.features());
+        let session = &self.data.sessions[socket];
+        let resumed_at = match self.data.log.replays(OldRule::LateAttemptsAccepted) {
+            true => self.old_resumed_at(session, position),
+            false => position,
+        };
         let failures = match presents_pid(session, resume) {
             true => self.failures_after_resume(session, (start, point), resume.moved),
             false => None,
@@ -124,28 +117,25 @@ impl GroupState {
             _ => self.cursor(socket).unwrap_or_default().min(start),
         };
         if let Some(pid) = self.pid_after_lost_writes(session) {
-            self.sessions.replace_pid(socket, pid);
+            self.data.sessions.replace_pid(socket, pid);
         }
-        let session = self.sessions.get_mut(socket);
+        let session = self.data.sessions.get_mut(socket);
         session.failures = failures;
         session.forget_removals(received);
-        session.lacks_meta = !resume.has_meta && features.has(Feature::StoredRemovals);
-        if let Some(subscription) = &mut session.subscription
-            && features.has(Feature::JoinReplays)
-        {
-            (session.resumed_at, subscription.loss) = (position, loss);
-        } else if features.has(Feature::LateAttempts) {
-            session.resumed_at = position;
+        session.lacks_meta = !resume.has_meta;
+        session.resumed_at = resumed_at;
+        if let Some(subscription) = &mut session.subscription {
+            subscription.loss = loss;
         }
     }
 
     /// Returns a new pid for a session's first resume after the end of the log may have been lost.
     /// It is derived from the previous one, and is therefore as secret.
     fn pid_after_lost_writes(&self, session: &Session) -> Option<Pid> {
-        let loss = self.log.lost_before();
+        let loss = self.data.log.lost_before();
         let previous = session.pid.filter(|_| session.attached_at() < loss)?;
         let pid = Pid(xxh3_128_with_seed(&previous.0, loss.index).to_le_bytes());
-        self.sessions.by_pid(&pid).is_none().then_some(pid)
+        self.data.sessions.by_pid(&pid).is_none().then_some(pid)
     }
 
     /// Does the backlog's work for the session to resume, so that the verdict does not depend on
@@ -159,7 +149,7 @@ impl GroupState {
         if self.has_deferred_work()
             && let Ok(session) = self.find_resumable(resume)
         {
-            let (socket, is_orphan) = (session.id, self.producers.is_orphan(session));
+            let (socket, is_orphan) = (session.id, self.data.producers.is_orphan(session));
             self.unpin_acknowledged(&socket);
             self.settle_closure(ctx, socket, effects);
             if is_orphan {
@@ -174,9 +164,9 @@ impl GroupState {
             return self.find_subscriber(&resume.namespace, resume.identity.as_deref(), name);
         }
         let pid = Pid(bytes16(&resume.pid).map_err(|_| ResumeRefusal::Unknown)?);
-        match self.sessions.by_pid(&pid) {
+        match self.data.sessions.by_pid(&pid) {
             Some(session) if *session.namespace == *resume.namespace => Ok(session),
-            None if self.sessions.has_expired(&pid) => Err(ResumeRefusal::Expired),
+            None if self.data.sessions.has_expired(&pid) => Err(ResumeRefusal::Expired),
             _ => Err(ResumeRefusal::Unknown),
         }
     }
@@ -193,6 +183,7 @@ impl GroupState {
         };
         self.subscriber(namespace, &name).ok_or_else(|| {
             match self
+                .data
                 .sessions
                 .ended_by_limit()
                 .contains(&Arc::from(namespace), &name)
@@ -214,7 +205,7 @@ impl GroupState {
         if session.identity.as_deref() != resume.identity.as_deref() {
             return Err(ResumeRefusal::OtherIdentity);
         }
-        if !session.recoverable && !resume.moved && self.log.has(Feature::SessionSetup) {
+        if !self.is_recoverable(session) && !resume.moved {
             return Err(ResumeRefusal::Dropped);
         }
         let (start, point) = self.replay_start(session, position, resume)?;
@@ -222,6 +213,7 @@ impl GroupState {
             .filter(|point| point.join == start.next())
             .unwrap_or_default();
         let namespace = self
+            .data
             .namespaces
             .get(&session.namespace)
             .ok_or(ResumeRefusal::Unknown)?;
@@ -238,17 +230,11 @@ impl GroupState {
         Ok((session.id, (start, point), restricted))
     }
 
-    /// Whether a replay after `start` would have a gap that only a durable subscriber continues
-    /// after: writes that damage may have destroyed, or an event that the client cannot receive.
-    pub(super) fn needs_new_session(&self, session: &Session, start: Position) -> bool {
-        let is_pending = |position: Position| {
-            let event = self.namespaces[&session.namespace].events.get(position);
-            position > start && event.is_some_and(|it| !it.is_deleted() && session.is_recipient(it))
-        };
-        let failures = session.delivery_failures();
-        session.subscription.is_none()
-            && (start < self.log.lost_before()
-                || failures.is_some_and(|it| it.preventing_recovery().any(is_pending)))
+    fn is_recoverable(&self, session: &Session) -> bool {
+        if self.data.log.replays(OldRule::UnrecoverableSessionsResume) {
+            return true;
+        }
+        session.recoverable
     }
 
     /// Returns where the replay starts. That is the client's offset, unless the offset is missing,
@@ -279,9 +265,9 @@ impl GroupState {
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
             Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
                 // A subscriber that has received a lost event continues with the retained ones.
-                if let Some(end) = self.log.end_before_loss(offset.epoch)
+                if let Some(end) = self.data.log.end_before_loss(offset.epoch)
                     && session.subscription.is_some()
-                    && session.connected_at < self.log.lost_before()
+                    && session.connected_at < self.data.log.lost_before()
                 {
                     let start = self.cursor(&session.id).unwrap_or_default().max(end);
                     return Ok((start.max(session.connected_at), ReplayPoint::default()));
@@ -290,7 +276,7 @@ impl GroupState {
                 // pid. A client without that pid has not learned that its old session is gone.
                 let split_at = self.last_split_step(&session.namespace);
                 let is_copied = is_from_backup || session.connected_at.index < split_at;
-                if is_copied || (is_by_name && (self.log.is_restored() || split_at > 0)) {
+                if is_copied || (is_by_name && (self.data.log.is_restored() || split_at > 0)) {
                     return Err(ResumeRefusal::Dropped);
                 }
                 Ok(self.default_start(session, resume))
@@ -300,7 +286,7 @@ impl GroupState {
                 if known > position {
                     return Err(ResumeRefusal::Invalid);
                 }
-                let point = self.replay_point(*offset, resume.replayed);
+                let point = replay_point(*offset, resume.replayed);
                 let known = point.map_or(known, |point| session.completed_at(point));
                 // The offset belongs to an earlier subscriber with this name. An unmodified client
                 // sends such an offset together with the new pid.
@@ -326,7 +312,7 @@ impl GroupState {
             .as_ref()
             .map(|it| it.acknowledged)
             .unwrap_or_default();
-        let namespace = self.namespaces.get(&session.namespace);
+        let namespace = self.data.namespaces.get(&session.namespace);
         let is_gone = |start| {
             namespace.is_none_or(|of| {
                 self.has_lost(session, of, start)
@@ -337,25 +323,6 @@ impl GroupState {
             return (subscription.start, point);
         }
         (self.cursor(&session.id).unwrap_or(session.cursor), point)
-    }
-
-    /// Whether an event addressed to the session after `start` was dropped. A durable subscriber's
-    /// unacknowledged events are pinned, so its rooms' last dropped positions do not apply to them.
-    pub(super) fn has_lost(
-        &self,
-        session: &Session,
-        namespace: &NamespaceState,
-        start: Position,
-    ) -> bool {
-        let cursor = session
-            .subscription
-            .as_ref()
-            .and_then(|_| self.cursor(&session.id));
-        if cursor.is_some_and(|cursor| cursor <= start) {
-            return session.lost_through > start;
-        }
-        let pinned_after = cursor.filter(|_| self.log.has(Feature::SafeResumes));
-        session.has_lost_after(&namespace.rooms, &namespace.events, start, pinned_after)
     }
 
     fn take_over(
@@ -374,7 +341,7 @@ impl GroupState {
         } = ctx;
         self.prune(&socket);
         self.touch(&socket, || Touch::Owner);
-        let session = self.sessions.get_mut(&socket);
+        let session = self.data.sessions.get_mut(&socket);
         let (old_owner, old_presence) = (session.owner, session.presence);
         let old_generation = session.generation;
         session.since_ms = wall_ms;
@@ -399,7 +366,7 @@ impl GroupState {
             // report.
             session.held = Some(position);
         });
-        let session = Arc::clone(&self.sessions[&socket]);
+        let session = Arc::clone(&self.data.sessions[&socket]);
         let generation = session.generation;
         let pid = session.pid;
         let rooms = session.rooms().cloned().collect();
@@ -410,7 +377,7 @@ impl GroupState {
                 self.record_change(position, &session, LifecycleKind::Back);
             }
             Presence::Connected => {
-                self.producers.disown(old_owner, &session);
+                self.data.producers.disown(old_owner, &session);
                 effects.push(Effect::Fenced {
                     position,
                     socket,
@@ -420,7 +387,7 @@ impl GroupState {
                 });
             }
         }
-        self.producers.own(&session);
+        self.data.producers.own(&session);
         let at = position;
         self.touch(&socket, || match resume.moved {
             true => Touch::Moved { start, at },
@@ -443,10 +410,9 @@ impl GroupState {
         session: &Session,
         resume: &command::Resume,
     ) -> Option<Session> {
-        let allowed = resume.allowed.as_ref();
-        let allowed = allowed.filter(|_| self.log.has(Feature::Permissions))?;
-        let namespace = self.namespaces.get(&session.namespace)?;
-        let allowed = AllowedRooms::new(allowed).with_void_grants(self.void_grants(resume));
+        let allowed = resume.allowed.as_ref()?;
+        let namespace = self.data.namespaces.get(&session.namespace)?;
+        let allowed = AllowedRooms::new(allowed).with_void_grants(void_grants(resume));
         session.restricted(&allowed, &namespace.events, resume.now_s)
     }
 
@@ -460,9 +426,9 @@ impl GroupState {
     ) -> Vec<Arc<str>> {
         let (socket, owner) = (restricted.id, restricted.owner);
         let name = Arc::clone(&restricted.namespace);
-        let before = self.sessions.get_mut(&socket).rooms().cloned();
+        let before = self.data.sessions.get_mut(&socket).rooms().cloned();
         let left: Vec<Arc<str>> = before.filter(|room| !restricted.is_in(room)).collect();
-        *self.sessions.get_mut(&socket) = restricted;
+        *self.data.sessions.get_mut(&socket) = restricted;
         left.iter()
             .for_each(|room| self.remove_grant(&socket, room));
         self.unpin_unaddressed(&socket);
@@ -474,8 +440,8 @@ impl GroupState {
         if left.is_empty() {
             return left;
         }
-        let session = Arc::clone(&self.sessions[&socket]);
-        self.producers.route_leaves(&session, &left);
+        let session = Arc::clone(&self.data.sessions[&socket]);
+        self.data.producers.route_leaves(&session, &left);
         self.record_leaves(position, &session, &left);
         effects.push(Effect::Left {
             position,
@@ -487,27 +453,24 @@ impl GroupState {
         left
     }
 
-    fn is_late_resume(&self, session: &Session, resume: &command::Resume) -> bool {
+    /// Rejects a late resume. Returns whether the resume takes over a durable subscriber.
+    fn check_attempt(&self, session: &Session, resume: &command::Resume) -> Result<bool, Refusal> {
+        if self.data.log.replays(OldRule::LateAttemptsAccepted) {
+            return self.old_check_attempt(session, resume);
+        }
         // A client that has the pid has begun this attempt after the session's connect.
-        let changed_at = match presents_pid(session, resume) && self.log.has(Feature::LateAttempts)
-        {
+        let changed_at = match presents_pid(session, resume) {
             true => session.resumed_at,
             false => session.attached_at(),
         };
-        self.is_late(session, changed_at, (resume.seen_index, resume.generation))
-    }
-
-    /// Whether a session has changed its connection after the entry, or since the generation, that
-    /// an operation's node had seen.
-    pub(super) fn is_late(
-        &self,
-        session: &Session,
-        changed_at: Position,
-        (seen_index, seen_generation): (Option<u64>, u64),
-    ) -> bool {
-        let is_newer = seen_index.is_some_and(|seen| changed_at.index > seen)
-            || ![0, session.generation].contains(&seen_generation);
-        is_newer && self.log.has(Feature::SafeResumes)
+        if is_late(session, changed_at, (resume.seen_index, resume.generation)) {
+            return Err(Refusal::Stale);
+        }
+        // A move checks no permissions, so it must not undo the closure for a revoked room token.
+        if resume.moved && !session.is_connected() {
+            return Err(Refusal::Stale);
+        }
+        Ok(session.subscription.is_some() && !resume.moved)
     }
 
     /// Returns a subscriber's loss, unless the client has received something from after it.
@@ -518,11 +481,11 @@ impl GroupState {
         resume: &command::Resume,
     ) -> Option<ResumeRefusal> {
         let subscription = session.subscription.as_ref()?;
-        if session.attached_at() < self.log.lost_before() {
+        if session.attached_at() < self.data.log.lost_before() {
             return Some(ResumeRefusal::Dropped);
         }
         let loss = subscription.loss?;
-        let lost_at = session.connected_at.max(self.log.lost_before());
+        let lost_at = session.connected_at.max(self.data.log.lost_before());
         let has_offset = matches!(resume.offset, Some(Offset::Known(known))
             if self.has_offset(known.epoch, known.index)
                 && Position::new(known.index, known.op) >= lost_at);
@@ -531,7 +494,55 @@ impl GroupState {
     }
 }
 
+impl StateView {
+    /// Whether a replay after `start` would have a gap that only a durable subscriber continues
+    /// after: writes that damage may have destroyed, or an event that the client cannot receive.
+    pub(super) fn needs_new_session(&self, session: &Session, start: Position) -> bool {
+        let is_pending = |position: Position| {
+            let event = self.namespaces[&session.namespace].events.get(position);
+            position > start && event.is_some_and(|it| !it.is_deleted() && session.is_recipient(it))
+        };
+        let failures = session.delivery_failures();
+        session.subscription.is_none()
+            && (start < self.log.lost_before()
+                || failures.is_some_and(|it| it.preventing_recovery().any(is_pending)))
+    }
+
+    /// Whether an event addressed to the session after `start` was dropped. A durable subscriber's
+    /// unacknowledged events are pinned, so its rooms' last dropped positions do not apply to them.
+    pub(super) fn has_lost(
+        &self,
+        session: &Session,
+        namespace: &NamespaceState,
+        start: Position,
+    ) -> bool {
+        let cursor = session
+            .subscription
+            .as_ref()
+            .and_then(|_| self.cursor(&session.id));
+        if cursor.is_some_and(|cursor| cursor <= start) {
+            return session.lost_through > start;
+        }
+        let (rooms, events) = (&namespace.rooms, &namespace.events);
+        if self.log.replays(OldRule::PinsCountAsDropped) {
+            return session.has_lost_after(rooms, events, start, None);
+        }
+        session.has_lost_after(rooms, events, start, cursor)
+    }
+}
+
 /// Whether the client presents the session's pid, and not only its subscriber name.
 fn presents_pid(session: &Session, resume: &command::Resume) -> bool {
     session.pid.is_some_and(|pid| pid.0[..] == resume.pid[..])
+}
+
+/// Whether a session has changed its connection after the entry, or since the generation, that an
+/// operation's node had seen.
+pub(super) fn is_late(
+    session: &Session,
+    changed_at: Position,
+    (seen_index, seen_generation): (Option<u64>, u64),
+) -> bool {
+    seen_index.is_some_and(|seen| changed_at.index > seen)
+        || ![0, session.generation].contains(&seen_generation)
 }

@@ -13,9 +13,9 @@ use super::thin::Touch;
 use super::{AFFECTED_MAX, GroupState, OpContext, SERVER_TARGETS_MAX};
 use crate::access::RoomGrant;
 use crate::effects::{Effect, OpResult, Refusal};
-use crate::features::Feature;
 use crate::footprint;
 use crate::memory::Growth;
+use crate::old_rules::OldRule;
 use crate::records::LifecycleKind;
 use crate::sessions::{Closure, OpenInterval, RemovalCause, Session, Status};
 use crate::work::LOOKUPS_PER_UNIT;
@@ -62,13 +62,13 @@ impl GroupState {
         Ok(self.start_replays(ctx.position, &[id], &join.rooms, request, join.by_server))
     }
 
-    /// The memory that a session gains with these grants. Below level 10, it needs no admission.
+    /// The memory that a session gains with these grants.
     fn grant_bytes(&self, session: &Session, grants: &[RoomGrant]) -> u64 {
-        let is_new = |grant: &&RoomGrant| session.find_grant(&grant.room).is_err();
-        match self.log.has(Feature::MemoryBudgets) {
-            true => grants.iter().filter(is_new).map(RoomGrant::footprint).sum(),
-            false => 0,
+        if self.data.log.replays(OldRule::OneMemoryBudget) {
+            return 0;
         }
+        let is_new = |grant: &&RoomGrant| session.find_grant(&grant.room).is_err();
+        grants.iter().filter(is_new).map(RoomGrant::footprint).sum()
     }
 
     /// Adds a session to rooms that it is not in yet. Does nothing if `new` is empty.
@@ -82,7 +82,7 @@ impl GroupState {
         if new.is_empty() {
             return;
         }
-        let session = self.sessions.get_mut(socket);
+        let session = self.data.sessions.get_mut(socket);
         let (owner, name) = (session.owner, Arc::clone(&session.namespace));
         let is_subscriber = session.subscription.is_some();
         let is_connected = session.is_connected();
@@ -96,7 +96,7 @@ impl GroupState {
                 .rooms
                 .enter(room, *socket, is_subscriber, is_connected);
         }
-        let session = self.sessions.get_mut(socket);
+        let session = self.data.sessions.get_mut(socket);
         for room in &rooms {
             session.open(OpenInterval {
                 room: Arc::clone(room),
@@ -104,8 +104,8 @@ impl GroupState {
                 by_server: false,
             });
         }
-        let session = Arc::clone(&self.sessions[socket]);
-        self.producers.route_joins(&session, &rooms);
+        let session = Arc::clone(&self.data.sessions[socket]);
+        self.data.producers.route_joins(&session, &rooms);
         self.record_joins(position, &session, &rooms);
         effects.push(Effect::Joined {
             position,
@@ -119,12 +119,13 @@ impl GroupState {
     /// Marks memberships as made by the server, so that no resume removes them, even if the client
     /// joined first.
     pub(super) fn mark_server_joined(&mut self, socket: &SocketId, rooms: &[String]) {
-        if self.log.has(Feature::Permissions) {
-            let session = self.sessions.get_mut(socket);
-            let marked = rooms.iter().map(|room| session.mark_server_joined(room));
-            for room in Vec::from_iter(marked.flatten()) {
-                self.touch(socket, || Touch::Room(room));
-            }
+        if self.data.log.replays(OldRule::UnmarkedServerJoins) {
+            return;
+        }
+        let session = self.data.sessions.get_mut(socket);
+        let marked = rooms.iter().map(|room| session.mark_server_joined(room));
+        for room in Vec::from_iter(marked.flatten()) {
+            self.touch(socket, || Touch::Room(room));
         }
     }
 
@@ -162,12 +163,13 @@ impl GroupState {
         rooms: &[Arc<str>],
         cause: RemovalCause,
     ) {
-        if self.log.has(Feature::StoredRemovals) {
-            let cursor = self.cursor(socket).unwrap_or_default();
-            let session = self.sessions.get_mut(socket);
-            session.forget_removals(cursor);
-            session.add_removal(position, rooms, cause);
+        if self.data.log.replays(OldRule::UnstoredRemovals) {
+            return;
         }
+        let cursor = self.cursor(socket).unwrap_or_default();
+        let session = self.data.sessions.get_mut(socket);
+        session.forget_removals(cursor);
+        session.add_removal(position, rooms, cause);
     }
 
     /// Removes a session from rooms that it is in. Does nothing if `left` is empty. `cause` is
@@ -184,7 +186,7 @@ impl GroupState {
             return;
         }
         left.iter().for_each(|room| self.remove_grant(socket, room));
-        let session = self.sessions.get_mut(socket);
+        let session = self.data.sessions.get_mut(socket);
         let (owner, name) = (session.owner, Arc::clone(&session.namespace));
         let mut rooms = Vec::with_capacity(left.len());
         let mut last_events = Vec::with_capacity(left.len());
@@ -195,7 +197,7 @@ impl GroupState {
             rooms.push(room);
         }
         let newest = namespace.events.newest();
-        let session = self.sessions.get_mut(socket);
+        let session = self.data.sessions.get_mut(socket);
         for (room, last_event) in rooms.iter().zip(last_events) {
             session.close(room, position, last_event, newest);
         }
@@ -203,8 +205,8 @@ impl GroupState {
         if let Some(cause) = cause {
             self.store_removal(position, socket, &rooms, cause);
         }
-        let session = Arc::clone(&self.sessions[socket]);
-        self.producers.route_leaves(&session, &rooms);
+        let session = Arc::clone(&self.data.sessions[socket]);
+        self.data.producers.route_leaves(&session, &rooms);
         self.record_leaves(position, &session, &rooms);
         self.update_leavers(socket);
         effects.push(Effect::Left {
@@ -218,21 +220,21 @@ impl GroupState {
 
     /// Rejects room names that are too long.
     pub(super) fn check_names(&self, rooms: &[String]) -> Result<(), Refusal> {
-        let bytes_max = self.settings.room_name_bytes_max as usize;
+        let bytes_max = self.data.settings.room_name_bytes_max as usize;
         let fits = rooms.iter().all(|room| room.len() <= bytes_max);
         if fits { Ok(()) } else { Err(Refusal::Limit) }
     }
 
     pub(super) fn check_room_count(&self, count: usize) -> Result<(), Refusal> {
-        let fits = count <= self.settings.rooms_per_socket_max as usize;
+        let fits = count <= self.data.settings.rooms_per_socket_max as usize;
         if fits { Ok(()) } else { Err(Refusal::Limit) }
     }
 
     pub(super) fn server_targets_max(&self) -> usize {
-        match self.log.has(Feature::Channels) {
-            true => SERVER_TARGETS_MAX,
-            false => TARGETS_MAX,
+        if self.data.log.replays(OldRule::FewServerTargets) {
+            return TARGETS_MAX;
         }
+        SERVER_TARGETS_MAX
     }
 
     pub(super) fn sockets_join(
@@ -328,9 +330,6 @@ impl GroupState {
         ctx: OpContext,
         set: &command::SetStatus,
     ) -> Result<OpResult, Refusal> {
-        if !self.log.has(Feature::UntrustedUsers) {
-            return Err(Refusal::Invalid);
-        }
         if set.status.len() > roomcast_types::limits::STATUS_BYTES_MAX {
             return Err(Refusal::TooLarge);
         }
@@ -341,11 +340,11 @@ impl GroupState {
         let at_ms = ctx.wall_ms.saturating_sub(set.age_ms);
         let status = (!set.status.is_empty()).then(|| Status {
             json: Arc::from(&*set.status),
-            at_ms: at_ms * u64::from(self.log.has(Feature::StatusTimes)),
+            at_ms,
         });
         if session.status != status {
             let id = session.id;
-            self.sessions.get_mut(&id).status = status;
+            self.data.sessions.get_mut(&id).status = status;
             self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
         }
         Ok(OpResult::Done)
@@ -367,12 +366,12 @@ impl GroupState {
         let added = set.data.len().saturating_sub(session.data.len());
         self.admit_to_session(session, footprint::text(added))?;
         let is_unchanged = session.data == set.data;
-        self.sessions.get_mut(&id).data_from_token = false;
+        self.data.sessions.get_mut(&id).data_from_token = false;
         if is_unchanged {
             return Ok(OpResult::Done);
         }
         // Copy the data: a slice would keep the whole entry in memory.
-        self.sessions.get_mut(&id).data = Bytes::copy_from_slice(&set.data);
+        self.data.sessions.get_mut(&id).data = Bytes::copy_from_slice(&set.data);
         self.touch(&id, || Touch::Data);
         self.record_change_by_id(ctx.position, &id, LifecycleKind::Updated);
         Ok(OpResult::Done)

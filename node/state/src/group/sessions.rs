@@ -11,7 +11,7 @@ use roomcast_types::ids::{Position, SocketId};
 use super::{AFFECTED_MAX, GroupState, OpContext};
 use crate::access::{RevocationExtent, Revoked, token_id, truncate};
 use crate::effects::{Effect, ExpiredSession, OpResult, Refusal, SubscriberLimit};
-use crate::features::Feature;
+use crate::old_rules::OldRule;
 use crate::records::{LifecycleKind, LifecycleRecord};
 use crate::sessions::{Closure, Presence, Session};
 
@@ -61,11 +61,11 @@ impl GroupState {
     ) -> Result<&Arc<Session>, Refusal> {
         let socket = socket.ok_or(Refusal::Invalid)?;
         let id = SocketId(bytes16(&socket.id)?);
-        let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
+        let session = self.data.sessions.get(&id).ok_or(Refusal::Stale)?;
         let owned = session.generation == socket.generation
             && session.owner == ctx.incarnation
             && session.is_connected()
-            && !self.sessions.is_cut_off(&id);
+            && !self.data.sessions.is_cut_off(&id);
         if owned {
             Ok(session)
         } else {
@@ -75,8 +75,8 @@ impl GroupState {
 
     /// Discards the past memberships of a session that no replay needs.
     pub(super) fn prune(&mut self, id: &SocketId) {
-        let namespace = &self.namespaces[&self.sessions[id].namespace];
-        self.sessions.prune(id, &namespace.events);
+        let namespace = &self.data.namespaces[&self.data.sessions[id].namespace];
+        self.data.sessions.prune(id, &namespace.events);
     }
 
     pub(super) fn away(
@@ -129,25 +129,25 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) -> Result<OpResult, Refusal> {
         let whose = revoke.whose.as_ref().ok_or(Refusal::Invalid)?;
-        if !self.log.has(Feature::Permissions) || revoke.kept_ms == 0 {
+        if revoke.kept_ms == 0 {
             return Err(Refusal::Invalid);
         }
-        let issued_s = match revoke.is_exact && self.log.has(Feature::ExactRevocations) {
+        let issued_s = match revoke.is_exact {
             true => revoke.issued_s,
             false => revoke.issued_s.max(self.newest_token_s(whose)),
         };
         let (revoked, ended) = self.resolve_revocation(whose, issued_s)?;
-        // A user must not escape a revocation by opening many sessions.
-        if ended.len() > AFFECTED_MAX && !self.log.has(Feature::UntrustedUsers) {
+        if self.data.log.replays(OldRule::LimitedRevocations) && ended.len() > AFFECTED_MAX {
             return Err(Refusal::Limit);
         }
         let retention_us = revoke.kept_ms.min(REVOCATION_MS_MAX) * 1000;
         let revocation = RevocationExtent {
             issued_s,
-            until_us: self.log.time_us().saturating_add(retention_us),
+            until_us: self.data.log.time_us().saturating_add(retention_us),
         };
         let has_memory = self.has_memory_for_revocation();
-        self.access
+        self.data
+            .access
             .revocations_mut()
             .add(revoked, revocation, has_memory)?;
         let count = ended.len();
@@ -174,12 +174,12 @@ impl GroupState {
     /// precede the revocation, even if their issuer's clock is ahead.
     fn newest_token_s(&self, whose: &Whose) -> u64 {
         match whose {
-            Whose::Identity(identity) if self.log.has(Feature::UntrustedUsers) => {
-                let sessions = self.sessions.lookup().of_user(identity);
-                let tokens = sessions.filter_map(|id| self.sessions.get(&id)?.token());
+            Whose::Identity(identity) => {
+                let sessions = self.data.sessions.lookup().of_user(identity);
+                let tokens = sessions.filter_map(|id| self.data.sessions.get(&id)?.token());
                 tokens.map(|token| token.issued_s).max().unwrap_or(0)
             }
-            _ => 0,
+            Whose::TokenId(_) => 0,
         }
     }
 
@@ -200,13 +200,18 @@ impl GroupState {
                 Err(Refusal::Invalid)
             }
             Whose::Identity(identity) => {
-                let sessions = self.sessions.lookup().of_user(identity).filter(is_older);
+                let sessions = self
+                    .data
+                    .sessions
+                    .lookup()
+                    .of_user(identity)
+                    .filter(is_older);
                 let sessions = sessions.collect();
                 Ok((Revoked::Identity(identity.as_str().into()), sessions))
             }
             Whose::TokenId(id) => {
                 let id = token_id(id);
-                let sessions = self.sessions.lookup().of_token(&id).collect();
+                let sessions = self.data.sessions.lookup().of_token(&id).collect();
                 Ok((Revoked::Token(id), sessions))
             }
         }
@@ -218,7 +223,7 @@ impl GroupState {
         socket: &SocketId,
         effects: &mut Vec<Effect>,
     ) {
-        let session = self.sessions.get(socket);
+        let session = self.data.sessions.get(socket);
         self.work
             .backlog
             .spend(session.map_or(0, |session| session.work()));
@@ -227,7 +232,7 @@ impl GroupState {
         }
         let pid = session.and_then(|session| session.pid);
         self.end_session(position, socket, Ending::Expired, effects);
-        self.sessions.remember_expired(pid);
+        self.data.sessions.remember_expired(pid);
     }
 
     /// Ends a durable subscriber that exceeded a limit, and remembers its name so that the client
@@ -239,15 +244,16 @@ impl GroupState {
         limit: SubscriberLimit,
         effects: &mut Vec<Effect>,
     ) {
-        let Some(session) = self.sessions.get(socket) else {
+        let Some(session) = self.data.sessions.get(socket) else {
             return;
         };
         let (pid, namespace) = (session.pid, Arc::clone(&session.namespace));
         let name = session.subscriber_name();
         self.end_session(position, socket, Ending::Limit(limit), effects);
-        self.sessions.remember_expired(pid);
+        self.data.sessions.remember_expired(pid);
         if let Some(name) = name {
-            self.sessions
+            self.data
+                .sessions
                 .ended_by_limit_mut()
                 .remember(namespace, name, position);
         }
@@ -262,7 +268,7 @@ impl GroupState {
         reason: &'static str,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let Some(session) = self.sessions.get(socket) else {
+        let Some(session) = self.data.sessions.get(socket) else {
             return false;
         };
         if !session.recoverable {
@@ -272,10 +278,10 @@ impl GroupState {
         }
         self.work.count(session.work());
         let window_us = match session.subscription {
-            Some(_) => self.settings.subscriber_window_us(),
-            None => self.settings.resume_window_us(),
+            Some(_) => self.data.settings.subscriber_window_us(),
+            None => self.data.settings.resume_window_us(),
         };
-        let expires_us = self.log.time_us().saturating_add(window_us);
+        let expires_us = self.data.log.time_us().saturating_add(window_us);
         let owner = session.owner;
         self.change_session(socket, |session| {
             session.presence = Presence::Away { expires_us };
@@ -285,14 +291,16 @@ impl GroupState {
         self.mark_presence(socket);
 
         self.record_change_by_id(ctx.position, socket, LifecycleKind::Away);
-        self.producers.disown(owner, &self.sessions[socket]);
+        self.data
+            .producers
+            .disown(owner, &self.data.sessions[socket]);
         true
     }
 
     /// Updates a session's namespace and rooms with whether it is away.
     pub(super) fn mark_presence(&mut self, socket: &SocketId) {
-        let session = &self.sessions[socket];
-        if let Some(namespace) = self.namespaces.get_mut(&session.namespace) {
+        let session = &self.data.sessions[socket];
+        if let Some(namespace) = self.data.namespaces.get_mut(&session.namespace) {
             namespace.update_presence(session);
         }
     }
@@ -305,16 +313,16 @@ impl GroupState {
         ending: Ending<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        if self.sessions.pinning().contains(socket) {
+        if self.data.sessions.pinning().contains(socket) {
             self.unpin_through(socket, Position::new(u64::MAX, u32::MAX));
         }
-        let Some((session, counted)) = self.sessions.remove(socket) else {
+        let Some((session, counted)) = self.data.sessions.remove(socket) else {
             return;
         };
         self.work.count(session.work());
 
-        self.producers.disown(session.owner, &session);
-        self.producers.unhold(socket, session.held_by());
+        self.data.producers.disown(session.owner, &session);
+        self.data.producers.unhold(socket, session.held_by());
         let name = Arc::clone(&session.namespace);
         let rooms: Vec<Arc<str>> = session.rooms().cloned().collect();
         self.change_namespace(&name, |namespace| {
@@ -347,7 +355,7 @@ impl GroupState {
         });
         if expired
             && !self.is_connected(&session)
-            && let Some(runner) = self.producers.expiry_runner(owner)
+            && let Some(runner) = self.data.producers.expiry_runner(owner)
         {
             effects.push(Effect::Expired {
                 position,
@@ -371,15 +379,15 @@ impl GroupState {
     ) {
         let record = LifecycleRecord {
             position,
-            at_us: self.log.time_us(),
-            wall_clock: self.log.wall_clock(),
+            at_us: self.data.log.time_us(),
+            wall_clock: self.data.log.wall_clock(),
             kind,
             socket: session.id,
             namespace: Arc::clone(&session.namespace),
             identity: session.identity.clone(),
             data: session.data.clone(),
         };
-        self.records.stage(record, &self.settings);
+        self.data.records.stage(record, &self.data.settings);
     }
 
     /// Writes a lifecycle record for the session with this id, if it exists.
@@ -389,7 +397,7 @@ impl GroupState {
         socket: &SocketId,
         kind: LifecycleKind,
     ) {
-        if let Some(session) = self.sessions.get(socket).cloned() {
+        if let Some(session) = self.data.sessions.get(socket).cloned() {
             self.record_change(position, &session, kind);
         }
     }
@@ -422,8 +430,9 @@ impl GroupState {
     pub(super) fn commit_records(&mut self) {
         self.count_sessions();
         let spare = self.spare_memory();
-        self.records
-            .commit(&self.settings, self.log.time_us(), spare);
+        self.data
+            .records
+            .commit(&self.data.settings, self.data.log.time_us(), spare);
     }
 }
 

@@ -5,16 +5,16 @@
 //!
 //! # Adding a part
 //!
-//! Append a row to [`PARTS`] with the part's feature and the two methods of its component. Nothing
-//! else changes: the feature's level decides the format, and the table decides the latest format
+//! Append a row to [`PARTS`] with the part's level and the two methods of its component. Nothing
+//! else changes: the level decides the format, and the table decides the latest format
 //! that this build reads. Data of each namespace or session is a new row too, whose methods visit
 //! them in order. The rows of released formats never change.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
-use super::GroupState;
-use crate::features::{FEATURE_LEVEL, Feature};
+use super::{GroupState, StateView};
+use crate::features::{FEATURE_LEVEL, SERVED_LEVEL_MIN};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter};
 use crate::sessions::{read_session, write_session};
 
@@ -24,21 +24,18 @@ const MAGIC: &[u8; 4] = b"RCGS";
 struct Part {
     /// The first format that has the part.
     since: Format,
-    write: fn(&GroupState, &mut ValueWriter),
-    read: fn(&mut GroupState, &mut ValueReader<'_>) -> Decoded<()>,
+    write: fn(&StateView, &mut ValueWriter),
+    read: fn(&mut StateView, &mut ValueReader<'_>) -> Decoded<()>,
 }
 
-/// Defines a part by its first format or its feature, its component, and that component's methods.
+/// Defines a part by its first format, its component, and that component's methods.
 /// A part that needs several components names `state` instead.
 macro_rules! part {
-    (Feature::$feature:ident, $($rest:tt)+) => {
-        part!(Format::with(Feature::$feature), $($rest)+)
-    };
     ($since:expr, state: $write:ident, $read:ident) => {
         Part {
             since: $since,
-            write: GroupState::$write,
-            read: GroupState::$read,
+            write: StateView::$write,
+            read: StateView::$read,
         }
     };
     ($since:expr, $component:ident: $write:ident, $read:ident) => {
@@ -60,60 +57,36 @@ const PARTS: &[Part] = &[
     part!(Format::FIRST, namespaces: write_tombstones, read_tombstones),
     part!(Format::FIRST, sessions: write_ended_by_limit, read_ended_by_limit),
     part!(Format::FIRST, records: write, read),
-    part!(Feature::Permissions, access: write_revocations, read_revocations),
-    part!(Feature::Gateways, log: write_assigned_node, read_assigned_node),
+    part!(Format::of_level(2), access: write_revocations, read_revocations),
+    part!(Format::of_level(3), log: write_assigned_node, read_assigned_node),
     part!(Format::WITH_LINEAGE, log: write_lineage, read_lineage),
-    part!(Feature::Slices, producers: write_backlog, read_backlog),
-    part!(Feature::Slices, sessions: write_subscriber_backlog, read_subscriber_backlog),
-    part!(Feature::BoundedEntries, sessions: write_closures, read_closures),
-    part!(Feature::BoundedEntries, namespaces: write_oversized, read_oversized),
-    part!(Feature::Fences, access: write_backlog, read_backlog),
-    part!(Feature::RoomRules, settings: write_room_rules, read_room_rules),
-    part!(Feature::MemoryLimits, settings: write_memory_limit, read_memory_limit),
-    part!(Feature::ExactRules, state: write_rule_bounds, read_rule_bounds),
-    part!(Feature::Grace, settings: write_grace, read_grace),
-    part!(Feature::Fences, access: write_fences, read_fences),
+    part!(Format::of_level(8), producers: write_backlog, read_backlog),
+    part!(Format::of_level(8), sessions: write_subscriber_backlog, read_subscriber_backlog),
+    part!(Format::of_level(9), sessions: write_closures, read_closures),
+    part!(Format::of_level(9), namespaces: write_oversized, read_oversized),
+    part!(Format::of_level(9), access: write_backlog, read_backlog),
+    part!(Format::of_level(8), settings: write_room_rules, read_room_rules),
+    part!(Format::of_level(9), settings: write_memory_limit, read_memory_limit),
+    part!(Format::of_level(9), state: write_rule_bounds, read_rule_bounds),
+    part!(Format::of_level(9), settings: write_grace, read_grace),
+    part!(Format::of_level(9), access: write_fences, read_fences),
     part!(Format::FIRST, state: write_namespaces, read_namespaces),
-    part!(Feature::MemoryBudgets, settings: write_memory_budgets, read_memory_budgets),
-    part!(Feature::MemoryBudgets, state: write_reserved_pins, read_reserved_pins),
-    part!(Feature::LostWrites, log: write_lost_writes, read_lost_writes),
+    part!(Format::of_level(10), settings: write_memory_budgets, read_memory_budgets),
+    part!(Format::of_level(10), state: write_reserved_pins, read_reserved_pins),
+    part!(Format::of_level(10), log: write_lost_writes, read_lost_writes),
 ];
 
-/// Returns the format that a feature level writes. A level without a part of its own keeps the
+/// Returns the format that a served level writes. A level without a part of its own keeps the
 /// previous format, even after later levels have added parts.
 fn format_of(level: u32, parts: &[Part]) -> Format {
-    let reserved = Format::of_level(level);
-    // Up to level 9, some formats differ only within their parts.
-    let released = reserved.min(Format::of_level(9));
+    let reserved = Format::of_level(level.max(SERVED_LEVEL_MIN));
     let formats = parts.iter().map(|part| part.since);
     formats
         .filter(|since| *since <= reserved)
-        .fold(released, Format::max)
+        .fold(Format::FIRST, Format::max)
 }
 
 impl GroupState {
-    /// Encodes the whole state. Equal states give equal bytes.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let mut out = ValueWriter::default();
-        self.write(&mut out);
-        out.finish()
-    }
-
-    /// Computes a digest of the whole state, which is equal on all replicas at the same index. It
-    /// takes as long as [`GroupState::encode`].
-    #[must_use]
-    pub fn hash(&self) -> u128 {
-        self.digest(0).digest128()
-    }
-
-    /// Returns a hasher that has read the output of [`GroupState::encode`].
-    pub fn digest(&self, seed: u64) -> Box<Xxh3> {
-        let mut out = ValueWriter::digesting(seed);
-        self.write(&mut out);
-        out.digest()
-    }
-
     /// Decodes a snapshot.
     ///
     /// # Errors
@@ -130,21 +103,47 @@ impl GroupState {
         from.format = format;
         let mut state = Self::new();
         for part in PARTS.iter().filter(|part| part.since <= format) {
-            (part.read)(&mut state, &mut from)?;
+            (part.read)(&mut state.data, &mut from)?;
         }
         from.finish()?;
         Ok(state)
     }
+}
+
+impl StateView {
+    /// Encodes the whole state. Equal states give equal bytes.
+    ///
+    /// # Panics
+    /// If the group is bootstrapped, but its level is not served.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = ValueWriter::default();
+        self.write(&mut out);
+        out.finish()
+    }
+
+    /// Computes a digest of the whole state, which is equal on all replicas at the same index. It
+    /// takes as long as [`StateView::encode`].
+    #[must_use]
+    pub fn hash(&self) -> u128 {
+        self.digest(0).digest128()
+    }
+
+    /// Returns a hasher that has read the output of [`StateView::encode`].
+    pub fn digest(&self, seed: u64) -> Box<Xxh3> {
+        let mut out = ValueWriter::digesting(seed);
+        self.write(&mut out);
+        out.digest()
+    }
 
     /// Writes the newest format that every node of the cluster can read.
     fn write(&self, out: &mut ValueWriter) {
-        let oldest = if self.log.is_restored() {
-            Format::WITH_LINEAGE
-        } else {
-            Format::FIRST
-        };
-        let format = format_of(self.features().level(), PARTS).max(oldest);
-        out.format = format;
+        assert!(
+            self.is_served() || self.log.identity().is_none(),
+            "a state of level {} must be raised before it is encoded",
+            self.feature_level()
+        );
+        let format = format_of(self.feature_level(), PARTS);
         out.raw(MAGIC);
         out.byte(format.0);
         for part in PARTS.iter().filter(|part| part.since <= format) {
@@ -185,7 +184,7 @@ impl GroupState {
         for _ in 0..from.count()? {
             let (mut namespace, rooms) =
                 self.namespaces
-                    .read_namespace(from, &self.settings, self.features())?;
+                    .read_namespace(from, &self.settings, self.log.level())?;
             for _ in 0..from.count()? {
                 let mut session = read_session(from, &namespace.name, &rooms)?;
                 namespace.restore_session(&mut session)?;

@@ -14,8 +14,8 @@ use roomcast_types::ids::Position;
 
 use super::{GroupState, OpContext};
 use crate::effects::Effect;
-use crate::features::Feature;
 use crate::namespaces::{NamespaceState, NamespaceTimer};
+use crate::old_rules::OldRule;
 use crate::work::Allowance;
 
 /// The allowance of one entry for early drops. Each check, each dropped event and each of its rooms
@@ -26,24 +26,26 @@ impl GroupState {
     /// Fires the timers that are due at the current log time, within the entry's allowance. At
     /// equal times, sessions come before namespaces. That order is part of the format.
     pub(super) fn run_timers(&mut self, ctx: OpContext, effects: &mut Vec<Effect>) {
-        let now_us = self.log.time_us();
-        if self.settings.end_due_periods(now_us) {
+        let now_us = self.data.log.time_us();
+        if self.data.settings.end_due_periods(now_us) {
             self.reconfigure_namespaces();
         }
-        self.access
+        self.data
+            .access
             .revocations_mut()
             .expire(now_us, &mut self.work.backlog);
         let expiry = Position::new(ctx.position.index, u32::MAX);
         while self.work.backlog.is_available() {
             let until_us = self
+                .data
                 .namespaces
                 .next_timer_us()
                 .map_or(now_us, |due_us| due_us.min(now_us));
-            if let Some(socket) = self.sessions.pop_expiry(until_us) {
+            if let Some(socket) = self.data.sessions.pop_expiry(until_us) {
                 if !self.postpone_expiry(&socket) {
                     self.expire(expiry, &socket, effects);
                 }
-            } else if let Some(timer) = self.namespaces.pop_timer(now_us) {
+            } else if let Some(timer) = self.data.namespaces.pop_timer(now_us) {
                 self.fire(timer, now_us);
             } else {
                 return;
@@ -58,7 +60,7 @@ impl GroupState {
                 namespace.transitions().expire(now_us, turn)
             }),
             NamespaceTimer::Keys(name) => {
-                let until_us = now_us.checked_sub(self.settings.key_window_us());
+                let until_us = now_us.checked_sub(self.data.settings.key_window_us());
                 self.take_turn(&name, |namespace, turn| {
                     if let Some(until_us) = until_us {
                         namespace.keys.drop_until(until_us, turn);
@@ -68,15 +70,25 @@ impl GroupState {
         }
     }
 
+    /// Returns the most work that a namespace does in one turn.
+    pub(super) fn turn_work(&self, name: &str) -> usize {
+        if self.data.log.replays(OldRule::UnboundedEntries)
+            || self.work.replays(OldRule::UnslicedBacklog)
+        {
+            return self.old_turn_work();
+        }
+        let namespace = self.data.namespaces.get(name);
+        Allowance::of_turn(namespace.map_or(0, |it| it.sessions.subscribers().len())).left()
+    }
+
     /// Lets a namespace use part of the allowance. Its timer stays due if it has more to do.
     fn take_turn(&mut self, name: &str, change: impl FnOnce(&mut NamespaceState, &mut Allowance)) {
-        let is_bounded = self.log.has(Feature::BoundedEntries);
-        let tracking = self.namespaces.get(name);
+        let work = self.turn_work(name);
+        let tracking = self.data.namespaces.get(name);
         let tracking = tracking.filter(|it| it.events.tracks_acknowledged());
         let acknowledged = tracking.and_then(|it| self.acknowledged(name).or(it.events.newest()));
-        if let Some(namespace) = self.namespaces.get_mut(name) {
-            let subscribers = is_bounded.then_some(namespace.sessions.subscribers().len());
-            let mut turn = self.work.backlog.take_turn(subscribers.unwrap_or(0));
+        if let Some(namespace) = self.data.namespaces.get_mut(name) {
+            let mut turn = self.work.backlog.take_turn(work);
 
             namespace.events.note_acknowledged(acknowledged);
             change(namespace, &mut turn);
@@ -87,11 +99,11 @@ impl GroupState {
 
     /// Runs the early-drop checks that are due. They have an allowance of their own.
     pub(super) fn run_early_drops(&mut self) {
-        let now_us = self.log.time_us();
+        let now_us = self.data.log.time_us();
         let others = self.work.backlog;
-        self.work.backlog = others.with_units(EARLY_DROP_WORK_MAX);
+        self.work.backlog = Allowance::new(EARLY_DROP_WORK_MAX);
         while self.work.backlog.is_available()
-            && let Some(name) = self.namespaces.pop_drop_check(now_us)
+            && let Some(name) = self.data.namespaces.pop_drop_check(now_us)
         {
             self.work.backlog.spend(1);
             let acknowledged = self.acknowledged(&name);

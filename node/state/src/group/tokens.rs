@@ -18,7 +18,6 @@ use super::thin::Touch;
 use super::{GroupState, OpContext};
 use crate::access::{RoomGrant, Token};
 use crate::effects::{Effect, OpResult, Refusal};
-use crate::features::Feature;
 use crate::records::LifecycleKind;
 use crate::sessions::{Closure, Session};
 
@@ -28,15 +27,11 @@ impl GroupState {
         ctx: OpContext,
         renew: &command::Renew,
     ) -> Result<OpResult, Refusal> {
-        if !self.log.has(Feature::UntrustedUsers) {
-            return Err(Refusal::Invalid);
-        }
         let session = self.owned_session(ctx, renew.socket.as_ref())?;
-        let token = self.access.check_token(
-            &self.log,
-            session.identity.as_deref(),
-            renew.token.as_ref(),
-        )?;
+        let token = self
+            .data
+            .access
+            .check_token(session.identity.as_deref(), renew.token.as_ref())?;
         let id = session.id;
         self.replace_token(ctx.position, &id, token, &renew.token_data);
         Ok(OpResult::Done)
@@ -50,12 +45,12 @@ impl GroupState {
         token: Option<Box<Token>>,
         data: &[u8],
     ) {
-        let session = &self.sessions[socket];
+        let session = &self.data.sessions[socket];
         let has_new_data = session.data_from_token && session.data != data;
-        self.sessions.replace_token(socket, token);
+        self.data.sessions.replace_token(socket, token);
         self.touch(socket, || Touch::Data);
         if has_new_data {
-            self.sessions.get_mut(socket).data = Bytes::copy_from_slice(data);
+            self.data.sessions.get_mut(socket).data = Bytes::copy_from_slice(data);
             self.record_change_by_id(position, socket, LifecycleKind::Updated);
         }
     }
@@ -66,15 +61,13 @@ impl GroupState {
         session: &Session,
         join: &command::Join,
     ) -> Result<Vec<RoomGrant>, Refusal> {
-        let is_supported = self.log.has(Feature::UntrustedUsers);
-        let Some(grant) = join.grant.as_ref().filter(|_| is_supported) else {
+        let Some(grant) = &join.grant else {
             return Ok(Vec::new());
         };
-        let token = self.access.check_token(
-            &self.log,
-            session.identity.as_deref(),
-            grant.token.as_ref(),
-        )?;
+        let token = self
+            .data
+            .access
+            .check_token(session.identity.as_deref(), grant.token.as_ref())?;
         let mut token = *token.ok_or(Refusal::Invalid)?;
         // Only a session's own token keeps its subject.
         token.subject = None;
@@ -91,20 +84,12 @@ impl GroupState {
     pub(super) fn add_grant(&mut self, socket: &SocketId, grant: RoomGrant) {
         self.remove_grant(socket, &grant.room);
         self.touch(socket, || Touch::Room(Arc::clone(&grant.room)));
-        self.sessions.add_grant(socket, grant);
+        self.data.sessions.add_grant(socket, grant);
     }
 
     pub(super) fn remove_grant(&mut self, socket: &SocketId, room: &str) {
-        if let Some(grant) = self.sessions.remove_grant(socket, room) {
+        if let Some(grant) = self.data.sessions.remove_grant(socket, room) {
             self.touch(socket, || Touch::Room(grant.room));
-        }
-    }
-
-    /// Returns the rooms whose grants a resume drops, because their signing keys were removed.
-    pub(super) fn void_grants<'a>(&self, resume: &'a command::Resume) -> &'a [String] {
-        match &resume.allowed {
-            Some(allowed) if self.log.has(Feature::TokenEnds) => &allowed.void_grants,
-            _ => &[],
         }
     }
 
@@ -113,13 +98,17 @@ impl GroupState {
     ///
     /// All members must restore equal states, so the time comes from the `Founding` command.
     pub fn revoke_before_restore(&mut self) {
-        let until_us = self.log.time_us().saturating_add(REVOCATION_MS_MAX * 1000);
-        self.access.revocations_mut().note_restore(until_us);
+        let until_us = self
+            .data
+            .log
+            .time_us()
+            .saturating_add(REVOCATION_MS_MAX * 1000);
+        self.data.access.revocations_mut().note_restore(until_us);
         let of_session = |session: &Arc<Session>| {
             let grants = session.room_grants().iter();
             Vec::from_iter(grants.map(|grant| (session.id, Arc::clone(&grant.room))))
         };
-        for (socket, room) in Vec::from_iter(self.sessions.iter().flat_map(of_session)) {
+        for (socket, room) in Vec::from_iter(self.data.sessions.iter().flat_map(of_session)) {
             self.remove_grant(&socket, &room);
         }
         self.count_sessions();
@@ -134,15 +123,20 @@ impl GroupState {
         token: &Arc<str>,
         effects: &mut Vec<Effect>,
     ) {
-        let grants = self.sessions.lookup().grants_of_token(token);
+        let grants = self.data.sessions.lookup().grants_of_token(token);
         let count = grants.len();
         for (socket, room) in grants {
             // A session that cannot recover may have ended with its previous grant.
-            if self.sessions.contains(&socket) {
+            if self.data.sessions.contains(&socket) {
                 self.work.count(1);
                 self.remove_grant(&socket, &room);
                 self.close_or_defer(ctx, (socket, count), Closure::GrantRevoked, effects);
             }
         }
     }
+}
+
+/// Returns the rooms whose grants a resume drops, because their signing keys were removed.
+pub(super) fn void_grants(resume: &command::Resume) -> &[String] {
+    resume.allowed.as_ref().map_or(&[], |it| &it.void_grants)
 }

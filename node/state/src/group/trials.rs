@@ -9,7 +9,7 @@ use super::replay::merge_tracks;
 use super::sessions::bytes16;
 use super::{GroupState, OpContext};
 use crate::effects::{OpResult, Refusal};
-use crate::features::Feature;
+use crate::old_rules::OldRule;
 use crate::sessions::{DeliveryFailures, ReplayPoint, Session};
 
 impl GroupState {
@@ -19,8 +19,8 @@ impl GroupState {
         trial: &command::Trial,
     ) -> Result<OpResult, Refusal> {
         let id = self.owned_session(ctx, trial.socket.as_ref())?.id;
-        let event = checked_position(ctx, trial.event.filter(|_| self.log.has(Feature::Trials)))?;
-        let session = self.sessions.get_mut(&id);
+        let event = checked_position(ctx, trial.event)?;
+        let session = self.data.sessions.get_mut(&id);
         let mut failures = session.failures.take().unwrap_or_default();
         failures.record(event, trial);
         session.failures = failures.stored();
@@ -34,9 +34,13 @@ impl GroupState {
         (start, replayed): (Position, ReplayPoint),
         is_moved: bool,
     ) -> Option<Box<DeliveryFailures>> {
+        if self.data.log.replays(OldRule::NoTrials) {
+            return None;
+        }
         let previous = session.resumed_at;
-        let has_made_no_progress = start < previous && self.log.has(Feature::Trials) && {
-            let pending = merge_tracks(session, &self.namespaces[&session.namespace], start, 1);
+        let has_made_no_progress = start < previous && {
+            let pending =
+                merge_tracks(session, &self.data.namespaces[&session.namespace], start, 1);
             let next = [
                 pending.positions.first().copied(),
                 session.next_join_replay(start),
@@ -61,6 +65,7 @@ impl GroupState {
         connect: &command::Connect,
     ) -> Option<Box<DeliveryFailures>> {
         let previous = self
+            .data
             .sessions
             .by_pid(&Pid(bytes16(&connect.previous_pid).ok()?))?;
         let is_same_client = *previous.namespace == *connect.namespace

@@ -26,7 +26,6 @@
 //! backup, the cluster cannot detect the change. That client is recovered with the rooms that it
 //! had in the backup.
 
-use crate::features::Feature;
 use crate::format::{SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// The most ancestors that a log remembers. Offsets of older ones count as discarded. Part of the
@@ -77,8 +76,8 @@ impl Lineage {
     /// Like [`Wire::get`], but rejects a lineage that the snapshot's format cannot have.
     pub(super) fn read_from_snapshot(from: &mut ValueReader<'_>) -> Result<Self, SnapshotError> {
         let lineage = Self::get(from)?;
-        if (lineage.ancestors.is_empty() && !from.format.has(Feature::UntrustedUsers))
-            || (lineage.copies > 0 && !from.format.has(Feature::Epochs))
+        if (lineage.ancestors.is_empty() && !from.format.has_level(6))
+            || (lineage.copies > 0 && !from.format.has_level(9))
         {
             return Err(SnapshotError::Invalid("lineage"));
         }
@@ -100,7 +99,7 @@ impl Wire for Lineage {
             out.int(ancestor.shared_through);
         }
         out.int(*restored_at);
-        // Without copies, this is the flag that older snapshots and gateways have here.
+        // Without copies, this is the flag that old snapshots have here.
         out.count((copies << 1) | usize::from(*awaits_epoch));
     }
 

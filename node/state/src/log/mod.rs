@@ -1,4 +1,4 @@
-//! The head of a group's log: its position, time, epoch and features.
+//! The head of a group's log: its position, time, epoch and feature level.
 //!
 //! - `identity`: the values that are fixed when a group is bootstrapped.
 //! - `bucket`: maps namespaces to groups.
@@ -15,8 +15,9 @@ pub use self::bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub(crate) use self::identity::GroupIdentity;
 use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
-use crate::features::{ACCEPTED_LEVEL_MAX, Feature, Features};
+use crate::features::ACCEPTED_LEVEL_MAX;
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
+use crate::old_rules::{Level, OldRule};
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
@@ -77,8 +78,8 @@ pub(crate) struct LogHead {
     /// Set by the `Founding` command. No other command is applied before it.
     identity: Option<GroupIdentity>,
     lineage: Lineage,
-    /// The features that all members are known to support.
-    features: Features,
+    /// The feature level that all members are known to support.
+    level: Level,
     assigned_node: GivenNode,
     lost_writes: LostWrites,
 }
@@ -112,12 +113,12 @@ impl LogHead {
         &self.lineage
     }
 
-    pub(crate) fn features(&self) -> Features {
-        self.features
+    pub(crate) fn level(&self) -> Level {
+        self.level
     }
 
-    pub(crate) fn has(&self, feature: Feature) -> bool {
-        self.features.has(feature)
+    pub(crate) fn replays(&self, rule: OldRule) -> bool {
+        self.level.replays(rule)
     }
 
     pub(crate) fn assigned_node(&self) -> GivenNode {
@@ -202,17 +203,17 @@ impl LogHead {
             group: bootstrap.group,
             table: table.into(),
         });
-        self.features = Features::of_level(bootstrap.feature_level);
+        self.level = Level(bootstrap.feature_level);
         bootstrap.group
     }
 
     pub(crate) fn raise_level(&mut self, level: u32) {
-        self.features = Features::of_level(self.features.level().max(level));
+        self.level = self.level.max(Level(level));
     }
 
     /// Assigns a node id, unless the same or a higher id was already assigned.
     pub(crate) fn assign_node_id(&mut self, give: command::GiveNode) {
-        if self.has(Feature::Gateways) && give.node_id > self.assigned_node.node {
+        if give.node_id > self.assigned_node.node {
             self.assigned_node = GivenNode {
                 node: give.node_id,
                 token: give.token,
@@ -222,7 +223,7 @@ impl LogHead {
 
     /// Starts an epoch after a rollback. Returns false if the log has already had that epoch.
     pub(crate) fn begin_epoch(&mut self, new: command::NewEpoch) -> bool {
-        let is_due = self.has(Feature::Epochs) && !self.has_offset(new.epoch, 0);
+        let is_due = !self.has_offset(new.epoch, 0);
         let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
             return false;
         };
@@ -230,7 +231,7 @@ impl LogHead {
         self.lineage
             .branch(previous, new.shared_through, self.index);
         self.lineage.copies = self.lineage.ancestors.len().min(self.lineage.copies + 1);
-        if self.has(Feature::LostWrites) && ![0, self.lost_writes.id].contains(&new.loss) {
+        if ![0, self.lost_writes.id].contains(&new.loss) {
             let (id, position) = (new.loss, Position::new(self.index, 0));
             self.lost_writes = LostWrites { id, position };
         }
@@ -258,14 +259,14 @@ impl LogHead {
         &mut self,
         epoch: u64,
         lineage: Lineage,
-        features: Features,
+        level: Level,
         assigned_node: GivenNode,
     ) {
         if let Some(identity) = &mut self.identity {
             identity.epoch = epoch;
         }
         self.lineage = lineage;
-        self.features = features;
+        self.level = level;
         self.assigned_node = assigned_node;
     }
 
@@ -285,7 +286,7 @@ impl LogHead {
     }
 
     pub(crate) fn write_level(&self, out: &mut ValueWriter) {
-        self.features.level().put(out);
+        self.level.0.put(out);
     }
 
     pub(crate) fn read_level(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
@@ -293,10 +294,11 @@ impl LogHead {
         if level > ACCEPTED_LEVEL_MAX {
             return Err(SnapshotError::UnknownLevel(level));
         }
-        if from.format.has(Feature::Epochs) && from.format > Format::of_level(level) {
+        let is_too_new = from.format.has_level(9) && from.format > Format::of_level(level);
+        if is_too_new && self.identity.is_some() {
             return Err(SnapshotError::Invalid("feature level"));
         }
-        self.features = Features::of_level(level);
+        self.level = Level(level);
         Ok(())
     }
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::NamespaceTable;
 use super::namespace::NamespaceState;
 use super::reserved_pins::ReservedPins;
-use crate::features::{Feature, Features};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::group_settings::GroupSettings;
+use crate::old_rules::Level;
 use crate::rooms::{RoomNumbers, RuleBounds, Tombstones};
 use crate::sessions::Session;
 use crate::settings::{RoomRules, Settings};
@@ -23,18 +23,12 @@ impl NamespaceState {
         self.keys.write(out);
         let numbers = self.rooms.write(out);
         self.events.write(out, &numbers);
-        if out.format.has(Feature::UntrustedUsers) {
-            self.keys.write_charged(out);
-            self.creator.put(out);
-        }
+        self.keys.write_charged(out);
+        self.creator.put(out);
         self.events.write_states(out);
-        if out.format.has(Feature::Fences) {
-            out.int(self.frozen_until_us);
-        }
-        if out.format.has(Feature::ExactRules) {
-            self.events.write_rechecks(out);
-            self.rooms.tombstones().write_ruled(out);
-        }
+        out.int(self.frozen_until_us);
+        self.events.write_rechecks(out);
+        self.rooms.tombstones().write_ruled(out);
         numbers
     }
 
@@ -44,15 +38,15 @@ impl NamespaceState {
         self.rooms.read_drops(from)?;
         self.keys.read(from)?;
         let names = self.transitions().read(from)?;
-        if from.format.has(Feature::UntrustedUsers) {
+        if from.format.has_level(6) {
             self.keys.read_charged(from)?;
             self.creator = Wire::get(from)?;
         }
         self.events.read_states(from)?;
-        if from.format.has(Feature::Fences) {
+        if from.format.has_level(9) {
             self.frozen_until_us = from.int()?;
         }
-        if from.format.has(Feature::ExactRules) {
+        if from.format.has_level(9) {
             self.events.read_rechecks(from)?;
             self.rooms
                 .tombstones_mut()
@@ -84,9 +78,9 @@ impl NamespaceTable {
         &self,
         from: &mut ValueReader<'_>,
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) -> Decoded<(NamespaceState, Vec<Arc<str>>)> {
-        let mut namespace = self.new_namespace(from.text()?, from.position()?, settings, features);
+        let mut namespace = self.new_namespace(from.text()?, from.position()?, settings, level);
         let rooms = namespace.read(from)?;
         Ok((namespace, rooms))
     }
@@ -104,7 +98,7 @@ impl NamespaceTable {
             .pin_counts()
             .filter(|(_, count)| *count == 0)
         {
-            if !format.has(Feature::BoundedEntries) {
+            if !format.has_level(9) {
                 return Err(SnapshotError::Invalid("pinned event"));
             }
             self.released.insert((Arc::clone(&name), position));

@@ -92,43 +92,45 @@ impl IdempotencyKeys {
         self.by_name.insert((name, record));
     }
 
-    /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`.
-    /// `charges_max` is `None` in a group without shares, where all keys count together. Returns
+    /// Evicts the server's keys beyond `keys_max`, and the clients' keys beyond `keys_max`. Returns
     /// the number of evicted keys.
-    pub(crate) fn shrink(
-        &mut self,
-        keys_max: u32,
-        charges_max: Option<usize>,
-        allowance: &mut Allowance,
-    ) -> usize {
+    pub(crate) fn shrink(&mut self, keys_max: u32, allowance: &mut Allowance) -> usize {
         let before = self.len();
-        if let Some(charges_max) = charges_max {
-            let capacity = capacity_of(keys_max);
-            for _ in 0..charges_max {
-                if !allowance.is_available() || self.of_clients.overflow(capacity).is_none() {
-                    break;
-                }
-                self.of_clients.charge(1);
-                allowance.spend(1);
-            }
-            for queue in [&mut self.of_server, &mut self.of_clients] {
-                while allowance.is_available()
-                    && let Some((_, name)) = queue.evict(capacity, false)
-                {
-                    allowance.spend(1);
-                    self.by_name.remove(&name);
-                    self.footprint -= footprint::key(&name.key);
-                }
-            }
-        } else {
-            while self.len() > keys_max as usize {
-                self.drop_oldest();
-            }
-        }
+        self.charge_overflow(keys_max, usize::MAX, allowance);
+        self.evict_excess(keys_max, allowance);
         before - self.len()
     }
 
-    /// Whether [`Self::shrink`] has nothing to do in a group with shares.
+    /// Charges up to `count` of the clients' oldest keys to their publishers.
+    pub(crate) fn charge_overflow(
+        &mut self,
+        keys_max: u32,
+        count: usize,
+        allowance: &mut Allowance,
+    ) {
+        let capacity = capacity_of(keys_max);
+        for _ in 0..count {
+            if !allowance.is_available() || self.of_clients.overflow(capacity).is_none() {
+                break;
+            }
+            self.of_clients.charge(1);
+            allowance.spend(1);
+        }
+    }
+
+    pub(crate) fn evict_excess(&mut self, keys_max: u32, allowance: &mut Allowance) {
+        for queue in [&mut self.of_server, &mut self.of_clients] {
+            while allowance.is_available()
+                && let Some((_, name)) = queue.evict(capacity_of(keys_max), false)
+            {
+                allowance.spend(1);
+                self.by_name.remove(&name);
+                self.footprint -= footprint::key(&name.key);
+            }
+        }
+    }
+
+    /// Whether [`Self::shrink`] has nothing to do.
     pub(crate) fn fits(&self, keys_max: u32) -> bool {
         let capacity = capacity_of(keys_max);
         self.of_clients.fits(capacity) && !self.of_server.exceeds(capacity)
@@ -184,7 +186,7 @@ impl IdempotencyKeys {
         }
     }
 
-    fn drop_oldest(&mut self) {
+    pub(crate) fn drop_oldest(&mut self) {
         if let Some(name) = self.oldest().cloned() {
             self.queue_of(&name).remove_at(0);
             self.by_name.remove(&name);
@@ -252,10 +254,6 @@ fn capacity_of(keys_max: u32) -> Capacity {
 /// Computes the digest of a publish. Every part is length-prefixed, so that the boundaries between
 /// parts are unambiguous.
 pub(crate) fn body_digest(publish: &Publish) -> u128 {
-    if let Some(omitted) = &publish.omitted {
-        let digest = <[u8; 16]>::try_from(omitted.digest.as_ref());
-        return digest.map_or(0, u128::from_be_bytes);
-    }
     let mut hash = Xxh3::new();
     let mut part = |bytes: &[u8]| {
         hash.update(&(bytes.len() as u64).to_le_bytes());

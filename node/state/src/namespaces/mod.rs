@@ -26,10 +26,10 @@ use self::namespace::Schedule;
 pub(crate) use self::namespace::{FROZEN, NamespaceState};
 pub(crate) use self::reserved_pins::CountPace;
 use crate::collections::Timers;
-use crate::features::{Feature, Features};
 use crate::footprint::{Footprint, SessionFootprint};
 use crate::group_settings::GroupSettings;
 use crate::invariant::{Checked, ensure};
+use crate::old_rules::Level;
 use crate::retention::EventMeta;
 use crate::rooms::{RuleBounds, Tombstones};
 use crate::sessions::{Session, SessionTable};
@@ -145,11 +145,11 @@ impl NamespaceTable {
         &mut self,
         name: &str,
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) -> &mut NamespaceState {
         if !self.by_name.contains_key(name) {
             let low_water_mark = self.tombstones.take(name);
-            let namespace = self.new_namespace(name.into(), low_water_mark, settings, features);
+            let namespace = self.new_namespace(name.into(), low_water_mark, settings, level);
             self.by_name
                 .insert(Arc::clone(&namespace.name), Arc::new(namespace));
         }
@@ -163,10 +163,10 @@ impl NamespaceTable {
         name: Arc<str>,
         low_water_mark: Position,
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) -> NamespaceState {
         let by_rule = self.rule_bounds.of_namespace(&name, low_water_mark);
-        NamespaceState::new(name, (low_water_mark, by_rule), settings, features)
+        NamespaceState::new(name, (low_water_mark, by_rule), settings, level)
     }
 
     /// Counts a changed namespace's memory, rearms its timers, and deletes it or makes it dormant
@@ -250,10 +250,8 @@ impl NamespaceTable {
     }
 
     /// Must be called after the room rules have changed.
-    pub(crate) fn adopt_rules(&mut self, rules: &RoomRules, features: Features) {
-        if features.has(Feature::ExactRules) {
-            self.rule_bounds.adopt(rules, self.tombstones.highest());
-        }
+    pub(crate) fn adopt_rules(&mut self, rules: &RoomRules) {
+        self.rule_bounds.adopt(rules, self.tombstones.highest());
     }
 
     /// Returns the last event of a namespace that has left retention or is hidden, or zero. The

@@ -7,11 +7,11 @@ use roomcast_types::ids::{Position, SocketId};
 
 use super::idempotency::IdempotencyKeys;
 use super::reserved_pins::ReservedPins;
-use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::footprint::{Footprint, SessionFootprint, Usage};
 use crate::group_settings::GroupSettings;
 use crate::invariant::{Checked, ensure};
+use crate::old_rules::Level;
 use crate::retention::{RetainedEvents, Transitions};
 use crate::rooms::{RoomTable, RuleBounds};
 use crate::sessions::{NamespaceSessions, Session, SessionTable};
@@ -64,12 +64,12 @@ impl NamespaceState {
         name: Arc<str>,
         (low_water_mark, by_rule): (Position, RuleBounds),
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) -> Self {
         Self {
             sessions: NamespaceSessions::default(),
             rooms: RoomTable::new(low_water_mark, by_rule),
-            events: RetainedEvents::new(&name, low_water_mark, settings, features),
+            events: RetainedEvents::new(&name, low_water_mark, settings, level),
             keys: IdempotencyKeys::default(),
             reserved_pins: ReservedPins::default(),
             frozen_until_us: 0,
@@ -99,15 +99,11 @@ impl NamespaceState {
             .transitions(&mut self.rooms, &mut self.usage, has_subscribers)
     }
 
-    /// Adopts changed settings, grace periods or features.
-    pub(crate) fn configure(&mut self, settings: &GroupSettings, features: Features) {
+    /// Adopts changed settings or grace periods.
+    pub(crate) fn configure(&mut self, settings: &GroupSettings) {
         let name = Arc::clone(&self.name);
-        self.transitions().configure(
-            &name,
-            settings,
-            settings.former(),
-            features.has(Feature::ExactRules),
-        );
+        self.transitions()
+            .configure(&name, settings, settings.former());
     }
 
     /// Returns the position after which a reader that was not in a room finds all of its events.

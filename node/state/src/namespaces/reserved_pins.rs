@@ -23,7 +23,7 @@ const SESSION_BYTES_PER_US: u64 = 8;
 const IDLE_INTERVALS: u64 = 8;
 
 /// An upper bound on the pins that a namespace's events can have, including those that they have.
-/// It does not cover events that were published below level 10.
+/// It does not cover the events whose deposits include their pins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ReservedPins {
     count: u64,

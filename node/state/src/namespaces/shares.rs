@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::NamespaceTable;
 use super::namespace::NamespaceState;
 use crate::effects::Refusal;
-use crate::features::{Feature, Features};
 use crate::group_settings::GroupSettings;
+use crate::old_rules::{Level, OldRule};
 use crate::sessions::SubscriberName;
 use crate::settings::Settings;
 
@@ -30,17 +30,20 @@ impl NamespaceState {
         &self,
         name: &SubscriberName,
         settings: &Settings,
-        features: Features,
+        level: Level,
     ) -> bool {
         let all = self.sessions.subscribers();
         let limit = settings.subscribers_max as usize;
+        if level.replays(OldRule::NoShares) {
+            return all.len() < limit;
+        }
         let first = SubscriberName {
             identity: name.identity.clone(),
             name: Arc::default(),
         };
         let held = all.range(first..);
         let held = held.take_while(|(other, _)| other.identity == name.identity);
-        let is_shared = features.has(Feature::UntrustedUsers) && name.identity.is_some();
+        let is_shared = name.identity.is_some();
         all.len() < limit && !(is_shared && has_full_share(all.len(), limit, held))
     }
 }
@@ -63,9 +66,12 @@ impl NamespaceTable {
         name: &str,
         identity: Option<&str>,
         settings: &Settings,
-        features: Features,
+        level: Level,
     ) -> Result<(), Refusal> {
-        if !features.has(Feature::UntrustedUsers) || self.is_in_use(name) {
+        if level.replays(OldRule::NoShares) {
+            return Ok(());
+        }
+        if self.is_in_use(name) {
             return Ok(());
         }
         let (used, limit) = (self.in_use_count(), settings.namespaces_max as usize);
@@ -90,14 +96,16 @@ impl NamespaceTable {
         name: &str,
         identity: Option<&str>,
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) {
+        if level.replays(OldRule::NoShares) {
+            return;
+        }
         if let Some(identity) = identity
-            && features.has(Feature::UntrustedUsers)
             && !self.is_in_use(name)
         {
             let identity: Arc<str> = identity.into();
-            let namespace = self.get_or_create(name, settings, features);
+            let namespace = self.get_or_create(name, settings, level);
             namespace.creator = Some(Arc::clone(&identity));
             let name = Arc::clone(&namespace.name);
             self.creators.insert((identity, name));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::ProducerTable;
 use super::producer::{AppliedBatch, BatchProgress, Producer};
 use crate::effects::OpResult;
-use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// The most operations of a batch: an entry has at most 8 MiB, and an operation at least 4 bytes.
@@ -30,15 +29,11 @@ fn write_producer(out: &mut ValueWriter, producer: &Producer) {
     out.int(*incarnation);
     out.int(*sequence);
     out.position(*cursor);
-    if out.format.has(Feature::Gateways) {
-        out.option(gateway.as_deref(), ValueWriter::text);
-    }
-    if out.format.has(Feature::BoundedEntries) {
-        out.option(*suspended, |out, progress| {
-            out.int(u64::from(progress.op));
-            out.flag(progress.is_closing);
-        });
-    }
+    out.option(gateway.as_deref(), ValueWriter::text);
+    out.option(*suspended, |out, progress| {
+        out.int(u64::from(progress.op));
+        out.flag(progress.is_closing);
+    });
     out.count(recent.len());
     for batch in recent {
         let AppliedBatch {
@@ -63,10 +58,10 @@ fn read_producer(from: &mut ValueReader<'_>) -> Result<Producer, SnapshotError> 
     let mut producer = Producer::new(from.int()?, from.int()?);
     producer.sequence = from.counter()?;
     producer.cursor = from.position()?;
-    if from.format.has(Feature::Gateways) {
+    if from.format.has_level(3) {
         producer.gateway = from.option(ValueReader::text)?;
     }
-    if from.format.has(Feature::BoundedEntries) {
+    if from.format.has_level(9) {
         producer.suspended = from.option(|from| {
             let (op, is_closing) = (from.int32()?, from.flag()?);
             Ok(BatchProgress { op, is_closing })

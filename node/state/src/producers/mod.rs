@@ -16,7 +16,6 @@ use roomcast_types::ids::{Incarnation, NodeId, Position, SocketId};
 
 pub(crate) use self::producer::{AppliedBatch, BatchProgress, Producer, SequenceCheck};
 use self::routes::Routes;
-use crate::features::{Feature, Features};
 use crate::invariant::{Checked, ensure};
 use crate::sessions::{Session, SessionTable};
 
@@ -73,11 +72,9 @@ impl ProducerTable {
     }
 
     /// Adds a new incarnation.
-    pub(crate) fn register(&mut self, register: &command::Register, features: Features) {
+    pub(crate) fn register(&mut self, register: &command::Register) {
         let mut producer = Producer::new(register.node_id, register.incarnation);
-        if features.has(Feature::Gateways)
-            && (1..=ADDRESS_BYTES_MAX).contains(&register.address.len())
-        {
+        if (1..=ADDRESS_BYTES_MAX).contains(&register.address.len()) {
             producer.gateway = Some(Arc::from(register.address.as_str()));
             self.gateway_count += 1;
         }

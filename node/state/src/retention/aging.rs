@@ -25,6 +25,7 @@ use roomcast_types::ids::Position;
 use super::event::EventMeta;
 use super::extended::NEVER;
 use super::{RetainedEvents, Transitions};
+use crate::old_rules::OldRule;
 use crate::rooms::RoomTable;
 use crate::settings::{Retention, RetentionPolicy, Settings};
 use crate::work::Allowance;
@@ -104,9 +105,12 @@ impl RetainedEvents {
     }
 
     /// Returns the end of the deleted events that a change at a position can affect. A rule without
-    /// a time limit covers no deleted event, but the released levels review them too.
+    /// a time limit covers no deleted event.
     pub(super) fn deleted_before(&self, rule: &RoomRetention, change: Position) -> Position {
-        match self.has_exact_rules && rule.retention_ms == 0 {
+        if self.replays(OldRule::InexactRoomRules) {
+            return change;
+        }
+        match rule.retention_ms == 0 {
             true => Position::ZERO,
             false => change,
         }
@@ -122,6 +126,9 @@ impl RetainedEvents {
         acknowledged: Option<Position>,
         now_us: u64,
     ) -> u64 {
+        if self.replays(OldRule::InexactRoomRules) {
+            return self.deadline_us(rooms, policy, event);
+        }
         let mut age_us = policy.shortest_us();
         if acknowledged.is_some_and(|acknowledged| acknowledged < event.position) {
             let doubled_us = now_us.saturating_sub(event.at_us).saturating_mul(2);
@@ -151,13 +158,12 @@ impl RetainedEvents {
 }
 
 impl Transitions<'_> {
-    /// Adopts changed retention times, room rules and grace periods, or a new feature level.
+    /// Adopts changed retention times, room rules and grace periods.
     pub(crate) fn configure<'a>(
         &mut self,
         namespace: &str,
         settings: &Settings,
         former: impl Iterator<Item = &'a Settings>,
-        has_exact_rules: bool,
     ) {
         let policy = RetentionPolicy::of(settings, namespace);
         let is_new = std::mem::replace(&mut self.events.policy, policy) != self.events.policy;
@@ -165,19 +171,18 @@ impl Transitions<'_> {
         if is_changed {
             self.events.extended.review_all();
         }
-        if is_new && has_exact_rules && settings.retention_grace_ms > 0 {
+        if self.events.replays(OldRule::InexactRoomRules) {
+            return;
+        }
+        if is_new && settings.retention_grace_ms > 0 {
             self.events.acknowledged.get_or_insert_default();
         }
-        let is_outdated = has_exact_rules && (is_changed || !self.events.has_exact_rules);
-        if is_outdated && self.events.uses_protection() && self.events.queue.charged_count() > 0 {
-            self.events.queue.begin_rebuild();
+        if is_changed {
+            self.rebuild_protection();
         }
-        if has_exact_rules {
-            self.rooms
-                .tombstones_mut()
-                .adopt_rules(&self.events.policy.rules);
-        }
-        self.events.has_exact_rules = has_exact_rules;
+        self.rooms
+            .tombstones_mut()
+            .adopt_rules(&self.events.policy.rules);
     }
 
     /// Takes the events that are too old out of retention, within an allowance.
@@ -295,12 +300,7 @@ impl Transitions<'_> {
             self.events
                 .kept_until_us(self.rooms, policy, event, self.events.acknowledged, now_us)
         };
-        let mut deadline_us = match self.events.has_exact_rules {
-            true => until_us(&self.events.policy),
-            false => self
-                .events
-                .deadline_us(self.rooms, &self.events.policy, event),
-        };
+        let mut deadline_us = until_us(&self.events.policy);
         let is_hidden = deadline_us <= now_us;
         if is_hidden {
             deadline_us = self.events.former.iter().map(until_us).max().unwrap_or(0);

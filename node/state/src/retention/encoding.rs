@@ -1,8 +1,7 @@
 //! Encodes and decodes the pinned and retained events of a namespace, in log order.
 //!
-//! Up to format 8, the pinned events come first. From format 9 on, each event has flags and the
-//! number of its owner. An owner's name follows the first use of its number. Format 12 adds its
-//! deposit. From feature level 10, the flag of a deletion has further values.
+//! Each event has flags, the number of its owner, and its deposit. An owner's name follows the
+//! first use of its number. Up to format 8, the pinned events come first instead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +12,6 @@ use super::hidden::Hidden;
 use super::pins::PinnedEvent;
 use super::{RetainedEvents, Transitions};
 use crate::eviction::Publisher;
-use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter};
 use crate::rooms::RoomNumbers;
 
@@ -28,9 +26,6 @@ const KINDS: [EventKind; 4] = [
 impl RetainedEvents {
     /// Writes the events, and how many of them are charged.
     pub(crate) fn write(&self, out: &mut ValueWriter, rooms: &RoomNumbers<'_>) {
-        if !out.format.has(Feature::UntrustedUsers) {
-            out.count(self.pinned.len());
-        }
         out.count(self.pinned.len() + self.queue.len());
         let mut owners: BTreeMap<&Publisher, usize> = BTreeMap::new();
         for event in self.all() {
@@ -42,46 +37,36 @@ impl RetainedEvents {
                 .rooms
                 .iter()
                 .for_each(|room| out.count(rooms[&**room]));
-            if out.format.has(Feature::UntrustedUsers) {
-                out.flag(self.pinned.get(&event.position).is_some());
-                let number = KINDS.iter().position(|kind| *kind == event.kind);
-                out.count(number.expect("every kind has a number"));
-                let next = owners.len();
-                let number = *owners.entry(&event.owner).or_insert(next);
-                out.count(number);
-                if number == next {
-                    out.option(event.owner.as_deref(), ValueWriter::text);
-                }
+            out.flag(self.pinned.get(&event.position).is_some());
+            let number = KINDS.iter().position(|kind| *kind == event.kind);
+            out.count(number.expect("every kind has a number"));
+            let next = owners.len();
+            let number = *owners.entry(&event.owner).or_insert(next);
+            out.count(number);
+            if number == next {
+                out.option(event.owner.as_deref(), ValueWriter::text);
             }
-            if out.format.has(Feature::MemoryLimits) {
-                out.int(event.deposit.into());
-            }
+            out.int(event.deposit.into());
         }
-        if out.format.has(Feature::UntrustedUsers) {
-            out.count(self.queue.charged_count());
-        }
+        out.count(self.queue.charged_count());
     }
 
     /// Writes the states and eviction ranks of the events in retention.
     pub(crate) fn write_states(&self, out: &mut ValueWriter) {
-        if out.format.has(Feature::RoomRules) {
-            self.write_protected(out);
-            self.extended.write(out, &self.queue);
-        }
+        self.write_protected(out);
+        self.extended.write(out, &self.queue);
         self.queue.write_rebuild(out);
-        if out.format.has(Feature::Grace) {
-            out.option(self.acknowledged, ValueWriter::position);
-            self.hidden.write(out);
-        }
+        out.option(self.acknowledged, ValueWriter::position);
+        self.hidden.write(out);
     }
 
     pub(crate) fn read_states(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
-        if from.format.has(Feature::RoomRules) {
+        if from.format.has_level(8) {
             self.read_protected(from)?;
             self.extended = Extended::read(from, &mut self.queue)?;
         }
         self.queue.read_rebuild(from)?;
-        if from.format.has(Feature::Grace) {
+        if from.format.has_level(9) {
             self.acknowledged = from.option(ValueReader::position)?;
             self.hidden = Hidden::read(from, self.queue.iter())?;
         }
@@ -104,7 +89,7 @@ impl Transitions<'_> {
     /// [`RetainedEvents::read_states`] must follow.
     pub(crate) fn read(&mut self, from: &mut ValueReader<'_>) -> Decoded<Vec<Arc<str>>> {
         let mut rooms = self.rooms.read(from)?;
-        let has_flags = from.format.has(Feature::UntrustedUsers);
+        let has_flags = from.format.has_level(6);
         let pinned = if has_flags { 0 } else { from.count()? };
         let (mut owners, mut marked) = (Vec::new(), Vec::new());
         for number in 0..from.count()? {
@@ -116,7 +101,7 @@ impl Transitions<'_> {
                 (is_pinned, kind) = (from.flag()?, read_kind(from)?);
                 event.owner = read_owner(from, &mut owners)?;
             }
-            if from.format.has(Feature::MemoryLimits) {
+            if from.format.has_level(9) {
                 event.deposit = from.int_up_to(u16::MAX.into(), "deposit")? as u16;
             }
             let is_possible = if position > self.events.low_water_mark {
@@ -156,7 +141,7 @@ impl Transitions<'_> {
 }
 
 fn read_kind(from: &mut ValueReader<'_>) -> Decoded<EventKind> {
-    let max = match from.format.has(Feature::Moderation) {
+    let max = match from.format.has_level(10) {
         true => KINDS.len() as u64 - 1,
         false => 1,
     };

@@ -9,12 +9,14 @@
 //! - `pins`: the events that durable subscribers keep.
 //! - `preview`: predicts the effect of changed settings.
 //! - `encoding`: the events in a snapshot.
+//! - `old_rules`: protection and eviction at the levels that are only replayed.
 
 mod aging;
 mod encoding;
 mod event;
 mod extended;
 mod hidden;
+mod old_rules;
 mod pins;
 mod preview;
 mod protection;
@@ -32,10 +34,10 @@ use self::protection::Rechecks;
 pub(crate) use self::targets::Targets;
 use crate::collections::SortedMap;
 use crate::eviction::{Capacity, FairQueue, in_log_order};
-use crate::features::{Feature, Features};
 use crate::footprint;
 use crate::footprint::Usage;
 use crate::group_settings::GroupSettings;
+use crate::old_rules::{Level, OldRule};
 use crate::rooms::RoomTable;
 use crate::settings::RetentionPolicy;
 use crate::work::Allowance;
@@ -65,8 +67,8 @@ pub(crate) struct RetainedEvents {
     former: Vec<RetentionPolicy>,
     /// The room rules of all these policies.
     rule_count: usize,
-    /// Whether the group has `Feature::ExactRules`.
-    has_exact_rules: bool,
+    /// [`OldRule::InexactRoomRules`], while the group replays it.
+    old_rule: Option<OldRule>,
     /// A position that all sessions have acknowledged. With grace periods, it is tracked from the
     /// first change on, because an extended event may then wait for a session.
     acknowledged: Option<Position>,
@@ -92,7 +94,7 @@ impl RetainedEvents {
         namespace: &str,
         low_water_mark: Position,
         settings: &GroupSettings,
-        features: Features,
+        level: Level,
     ) -> Self {
         let mut events = Self {
             queue: FairQueue::new(settings.event_capacity()),
@@ -107,7 +109,7 @@ impl RetainedEvents {
             policy: RetentionPolicy::of(settings, namespace),
             former: Vec::new(),
             rule_count: 0,
-            has_exact_rules: features.has(Feature::ExactRules),
+            old_rule: level.replayed(OldRule::InexactRoomRules),
             acknowledged: None,
             check_after_us: 0,
         };
@@ -348,7 +350,7 @@ impl Transitions<'_> {
     }
 
     /// Drops a retained or pinned event whose payload is lost.
-    pub(crate) fn lose(&mut self, event: &EventMeta, moves_mark: bool) {
+    pub(crate) fn lose(&mut self, event: &EventMeta) {
         if self.events.queue.remove(event.position).is_some() {
             self.unindex(event);
         } else if self.events.pinned.remove(&event.position).is_some() {
@@ -356,9 +358,7 @@ impl Transitions<'_> {
         }
         self.drop_event(event);
         // A stream of the whole namespace learns of a gap only from this mark.
-        if moves_mark {
-            self.events.low_water_mark = self.events.low_water_mark.max(event.position);
-        }
+        self.events.low_water_mark = self.events.low_water_mark.max(event.position);
     }
 
     /// Changes an event's kind. An announced deletion stays announced.

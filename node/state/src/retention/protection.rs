@@ -1,8 +1,7 @@
 //! Evicts events at the size limits, and protects those that a room rule covers.
 //!
-//! From `Feature::ExactRules` on, a charged event is protected exactly while a rule covers it.
-//! Each change that may affect this schedules a *recheck*, and evictions wait for the due rechecks.
-//! Below that level, an event never loses its protection.
+//! A charged event is protected exactly while a rule covers it. Each change that may affect this
+//! schedules a *recheck*, and evictions wait for the due rechecks.
 //!
 //! Without protection, these events would lose against a flood of rooms with one event each,
 //! because they are the oldest. A displaced event loses its protection so that a busy gauge cannot
@@ -17,6 +16,7 @@ use crate::collections::SortedMap;
 use crate::effects::WindowCuts;
 use crate::eviction::Capacity;
 use crate::format::{SnapshotError, ValueReader, ValueWriter};
+use crate::old_rules::OldRule;
 use crate::rooms::RoomTable;
 use crate::work::Allowance;
 
@@ -66,14 +66,14 @@ impl RetainedEvents {
 
     /// Whether a change in a room can affect the protection of an event.
     pub(super) fn needs_rechecks(&self) -> bool {
-        self.has_exact_rules && self.uses_protection() && self.queue.charged_count() > 0
+        if self.replays(OldRule::InexactRoomRules) {
+            return false;
+        }
+        self.uses_protection() && self.queue.charged_count() > 0
     }
 
     /// Returns the log time until which a rule covers an event; 0 if none does.
     pub(super) fn covered_until_us(&self, rooms: &RoomTable, event: &EventMeta) -> u64 {
-        if !self.has_exact_rules {
-            return self.deadline_us(rooms, &self.policy, event);
-        }
         // Beside current rules, former ones protect only events that `evict` can take instead.
         let is_replaceable = event.review_us > 0 && !event.is_deleted();
         let count = match is_replaceable || self.policy.rules.all().is_empty() {
@@ -140,29 +140,22 @@ impl RetainedEvents {
 }
 
 impl Transitions<'_> {
-    /// Evicts events until the count and byte limits are met. `charges_max` is `None` in a group
-    /// without shares, which evicts the oldest events. Counts the evicted events that a room rule
-    /// covers, and those that are younger than `window_us`. Each step waits for the previous one,
-    /// so the allowance does not change which events are evicted.
+    /// Evicts events until the count and byte limits are met. Counts the evicted events that a room
+    /// rule covers, and those that are younger than `window_us`. Each step waits for the previous
+    /// one, so the allowance does not change which events are evicted.
     pub(crate) fn enforce_size(
         &mut self,
         capacity: Capacity,
-        charges_max: Option<usize>,
+
         (now_us, window_us): (u64, u64),
         allowance: &mut Allowance,
     ) -> WindowCuts {
         while let Some(position) = self.events.queue.reweigh_next(capacity, allowance) {
-            if self.events.has_exact_rules {
-                allowance.spend(self.update_protection(position, now_us));
-            }
+            allowance.spend(self.update_protection(position, now_us));
         }
-        for _ in 0..charges_max.unwrap_or(0) {
-            if !allowance.is_available() {
-                break;
-            }
-            let Some(position) = self.events.queue.overflow(capacity) else {
-                break;
-            };
+        while allowance.is_available()
+            && let Some(position) = self.events.queue.overflow(capacity)
+        {
             allowance.spend(1 + self.update_protection(position, now_us));
             self.events.queue.charge(1);
         }
@@ -180,7 +173,7 @@ impl Transitions<'_> {
             cuts.events += usize::from(now_us - event.at_us < window_us);
             cuts.extended += usize::from(is_covered);
             self.leave_retention(event);
-            if self.events.has_exact_rules && is_covered && !self.events.leaving.is_empty() {
+            if is_covered && !self.events.leaving.is_empty() {
                 // Unless the caller pins the event, its rule may now cover an earlier one.
                 allowance.end_turn();
             }
@@ -194,10 +187,7 @@ impl Transitions<'_> {
         if !self.events.queue.exceeds(capacity) {
             return None;
         }
-        let is_exposed = match self.events.has_exact_rules {
-            true => self.events.queue.protects_too_much(capacity),
-            false => self.events.queue.protects_too_much_weight(capacity),
-        };
+        let is_exposed = self.events.queue.protects_too_much(capacity);
         let hidden = self.events.hidden.first().filter(|_| {
             let chosen = self.events.queue.heaviest(is_exposed);
             let chosen = chosen.and_then(|position| self.events.queue.get(position));
@@ -215,6 +205,9 @@ impl Transitions<'_> {
         if !self.events.uses_protection() {
             return 0;
         }
+        if self.events.replays(OldRule::InexactRoomRules) {
+            return self.old_update_protection(position, now_us);
+        }
         let (index, event) = self.events.queue.items().find(&position);
         let event = event.expect("the event is retained");
         let (until_us, work) = (
@@ -226,7 +219,7 @@ impl Transitions<'_> {
             false => event.at_us + self.events.policy.times.max_us,
         };
         let is_protected = now_us < until_us;
-        if self.events.has_exact_rules && is_protected && until_us < review_us {
+        if is_protected && until_us < review_us {
             self.events.rechecks.insert(position, until_us);
         } else {
             self.events.rechecks.remove(position);
@@ -237,6 +230,13 @@ impl Transitions<'_> {
                 .change_protection(index, |it| it.is_protected = is_protected);
         }
         work
+    }
+
+    /// Has the protection of all charged events decided again, in slices.
+    pub(super) fn rebuild_protection(&mut self) {
+        if self.events.needs_rechecks() {
+            self.events.queue.begin_rebuild();
+        }
     }
 
     /// Has an event's protection decided again before the next eviction.

@@ -9,7 +9,7 @@ use roomcast_types::ids::Position;
 use crate::format::{SnapshotError, ValueReader, ValueWriter};
 use crate::settings::{RoomRules, shadows};
 
-/// Empty below `Feature::ExactRules`.
+/// The bounds of a group or of one namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct RuleBounds {
     rules: RoomRules,

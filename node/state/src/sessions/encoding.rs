@@ -11,12 +11,10 @@ use super::subscribers::{EndedByLimit, Subscription};
 use super::{Closure, SessionTable};
 use crate::access::{RoomGrant, Token};
 use crate::effects::ResumeRefusal;
-use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::rooms::RoomNumbers;
 
-/// The bits of a session's flags. Below feature level 10 only the first is ever set, so the byte is
-/// the flag that older snapshots and gateways have in its place.
+/// The bits of a session's flags. Old snapshots have only the first.
 const MANUAL: u8 = 1;
 const LACKS_META: u8 = 2;
 /// Each of these announces a field that follows the flags.
@@ -61,9 +59,7 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
     out.option(pid.as_ref(), |out, pid| out.raw(&pid.0));
     out.option(identity.as_ref(), |out, identity| out.text(identity));
     out.bytes(data);
-    if out.format.has(Feature::UntrustedUsers) {
-        status.put(out);
-    }
+    status.put(out);
     out.flag(*recoverable);
     out.position(*connected_at);
     out.int(*generation);
@@ -82,18 +78,12 @@ pub(crate) fn write_session(out: &mut ValueWriter, session: &Session, numbers: &
     out.option(subscription.as_deref(), |out, subscription| {
         write_subscription(out, subscription, *resumed_at);
     });
-    if out.format.has(Feature::Permissions) {
-        out.option(token.as_deref(), |out, token| token.put(out));
-        session.token_subject().iter().for_each(|it| it.put(out));
-    }
-    if out.format.has(Feature::UntrustedUsers) {
-        out.flag(*data_from_token);
-        out.count(grants.len());
-        grants.iter().for_each(|grant| grant.put(out));
-    }
-    if out.format.has(Feature::JoinReplays) {
-        out.option(replays.as_deref(), |out, replays| replays.write(out));
-    }
+    out.option(token.as_deref(), |out, token| token.put(out));
+    session.token_subject().iter().for_each(|it| it.put(out));
+    out.flag(*data_from_token);
+    out.count(grants.len());
+    grants.iter().for_each(|grant| grant.put(out));
+    out.option(replays.as_deref(), |out, replays| replays.write(out));
     out.position(*lost_through);
     write_memberships(out, (open, closed), numbers);
 }
@@ -155,9 +145,7 @@ fn write_memberships(
     for interval in open {
         out.count(numbers[&*interval.room]);
         out.position(interval.from);
-        if out.format.has(Feature::Permissions) {
-            out.flag(interval.by_server);
-        }
+        out.flag(interval.by_server);
     }
     out.count(closed.len());
     for interval in closed {
@@ -166,9 +154,7 @@ fn write_memberships(
         out.position(interval.from);
         out.position(interval.to);
         out.option(interval.last_inside, ValueWriter::position);
-        if out.format.has(Feature::Permissions) {
-            out.flag(interval.by_server);
-        }
+        out.flag(interval.by_server);
     }
 }
 
@@ -185,14 +171,12 @@ fn write_subscription(out: &mut ValueWriter, subscription: &Subscription, resume
     out.position(*start);
     out.count(pinned.len());
     pinned.iter().for_each(|at| out.position(*at));
-    if out.format.has(Feature::JoinReplays) {
-        out.position(resumed_at);
-        out.byte(match loss {
-            None => 0,
-            Some(ResumeRefusal::Limit) => 1,
-            Some(_) => 2,
-        });
-    }
+    out.position(resumed_at);
+    out.byte(match loss {
+        None => 0,
+        Some(ResumeRefusal::Limit) => 1,
+        Some(_) => 2,
+    });
 }
 
 fn read_subscription(
@@ -201,7 +185,7 @@ fn read_subscription(
 ) -> Result<Subscription, SnapshotError> {
     let mut subscription = Subscription::new(from.text()?, from.position()?, None);
     subscription.pinned = from.list(ValueReader::position)?.into_iter().collect();
-    if from.format.has(Feature::JoinReplays) {
+    if from.format.has_level(7) {
         *resumed_at = from.position()?;
         subscription.loss = match from.byte()? {
             0 => None,
@@ -233,7 +217,7 @@ pub(crate) fn read_session(
         namespace: Arc::clone(namespace),
         identity: from.option(ValueReader::text)?,
         data: Bytes::copy_from_slice(from.bytes()?),
-        status: if from.format.has(Feature::UntrustedUsers) {
+        status: if from.format.has_level(6) {
             Wire::get(from)?
         } else {
             None
@@ -259,17 +243,17 @@ pub(crate) fn read_session(
         failures: read_flagged(from, flags & HAS_FAILURES)?.map(Box::new),
         subscription: (from.option(|from| read_subscription(from, &mut resumed_at))?).map(Box::new),
         resumed_at,
-        token: if from.format.has(Feature::Permissions) {
+        token: if from.format.has_level(2) {
             read_token(from, flags)?
         } else {
             None
         },
-        data_from_token: from.format.has(Feature::UntrustedUsers) && from.flag()?,
-        grants: match from.format.has(Feature::UntrustedUsers) {
+        data_from_token: from.format.has_level(6) && from.flag()?,
+        grants: match from.format.has_level(6) {
             true => from.list(RoomGrant::get)?,
             false => Vec::new(),
         },
-        replays: match from.format.has(Feature::JoinReplays) {
+        replays: match from.format.has_level(7) {
             true => from.option(JoinReplays::read)?.map(Box::new),
             false => None,
         },
@@ -284,7 +268,7 @@ fn read_open_interval(from: &mut ValueReader<'_>, names: &[Arc<str>]) -> Decoded
     Ok(OpenInterval {
         room: read_room(from, names)?,
         from: from.position()?,
-        by_server: from.format.has(Feature::Permissions) && from.flag()?,
+        by_server: from.format.has_level(2) && from.flag()?,
     })
 }
 
@@ -294,7 +278,7 @@ fn read_closed_interval(from: &mut ValueReader<'_>) -> Decoded<ClosedInterval> {
         from: from.position()?,
         to: from.position()?,
         last_inside: from.option(ValueReader::position)?,
-        by_server: from.format.has(Feature::Permissions) && from.flag()?,
+        by_server: from.format.has_level(2) && from.flag()?,
     })
 }
 

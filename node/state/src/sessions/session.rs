@@ -47,8 +47,7 @@ pub struct Session {
     pub recoverable: bool,
     /// The position of its connect. Only a join can replay earlier events to it.
     pub connected_at: Position,
-    /// The position of the last resume, not counting moves. It stays zero below feature level 10,
-    /// or below level 7 for a durable subscriber.
+    /// The position of the last resume, not counting moves. It is zero if that is unknown.
     pub(crate) resumed_at: Position,
     /// Incremented by each resume. Operations of an older generation are rejected.
     pub generation: u64,
@@ -65,8 +64,7 @@ pub struct Session {
     /// If true, only the client's `ack` moves the cursor. It follows no owner, and a resume does
     /// not move it.
     pub manual: bool,
-    /// Whether the client is known to have no metadata. It is false for a connection that began
-    /// below feature level 10.
+    /// Whether the client is known to have no metadata.
     pub(crate) lacks_meta: bool,
     /// Set if the client may not know of some removals from rooms.
     pub(super) removals: Option<Box<RemovalList>>,
@@ -218,7 +216,7 @@ impl Session {
     }
 
     /// Whether the session is marked as connected. The mark can outlast the owner's detach; see
-    /// [`crate::GroupState::is_connected`].
+    /// [`crate::StateView::is_connected`].
     #[must_use]
     pub fn is_connected(&self) -> bool {
         self.presence == Presence::Connected

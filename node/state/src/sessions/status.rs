@@ -10,7 +10,7 @@ use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 pub struct Status {
     pub json: Arc<[u8]>,
     /// When the client set it, in Unix milliseconds of the leader's clock. It is 0 for a status
-    /// that was set below feature level 10.
+    /// that an old level has stored without it.
     pub at_ms: u64,
 }
 
@@ -22,7 +22,7 @@ impl Deref for Status {
     }
 }
 
-/// An empty text announces the time. A status without a time thus has the encoding of older levels.
+/// An empty text announces the time. Old snapshots have only statuses without a time.
 impl Wire for Status {
     fn put(&self, out: &mut ValueWriter) {
         if self.at_ms != 0 {

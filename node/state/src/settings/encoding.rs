@@ -3,7 +3,6 @@
 use super::overrides::{RETENTION_MS, RetentionOverride, RetentionOverrides};
 use super::room_rules::RoomRules;
 use super::{CrowdPolicy, Settings};
-use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire};
 
 /// Writes the settings.
@@ -64,10 +63,8 @@ pub(crate) fn write_settings(out: &mut ValueWriter, settings: &Settings) {
         out.int(one.retention_ms);
         out.int(one.retention_min_ms);
     }
-    if out.format.has(Feature::Permissions) {
-        out.int(u64::from(sessions_per_identity_max));
-        out.flag(sessions_per_identity_policy == CrowdPolicy::Refuse);
-    }
+    out.int(u64::from(sessions_per_identity_max));
+    out.flag(sessions_per_identity_policy == CrowdPolicy::Refuse);
 }
 
 /// Reads the settings.
@@ -104,12 +101,12 @@ pub(crate) fn read_settings(from: &mut ValueReader<'_>) -> Result<Settings, Snap
         subscribers_max: from.int32()?,
         lifecycle_records: from.int32()?,
         retention_overrides: read_overrides(from)?,
-        sessions_per_identity_max: if from.format.has(Feature::Permissions) {
+        sessions_per_identity_max: if from.format.has_level(2) {
             from.int32()?
         } else {
             settings.sessions_per_identity_max
         },
-        sessions_per_identity_policy: match from.format.has(Feature::Permissions) && from.flag()? {
+        sessions_per_identity_policy: match from.format.has_level(2) && from.flag()? {
             true => CrowdPolicy::Refuse,
             false => CrowdPolicy::OldestOut,
         },

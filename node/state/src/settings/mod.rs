@@ -22,7 +22,6 @@ pub(crate) use self::policy::RetentionPolicy;
 pub use self::room_rules::RoomRules;
 pub(crate) use self::room_rules::shadows;
 use crate::eviction::Capacity;
-use crate::features::{Feature, Features};
 
 /// The highest allowed limit on sessions per identity. Each connect scans up to that many sessions.
 /// Part of the format.
@@ -183,41 +182,6 @@ impl Settings {
                 command::CrowdPolicy::OldestOut => CrowdPolicy::OldestOut,
                 command::CrowdPolicy::Refuse => CrowdPolicy::Refuse,
             },
-            ..self
-        }
-    }
-
-    /// Returns the change that turns off the early drops which earlier levels had by default.
-    pub(crate) fn without_default_early_drops(&self) -> command::Settings {
-        let mut overrides = self.retention_overrides.to_command();
-        let inheriting = overrides.overrides.iter_mut();
-        for one in inheriting.filter(|one| one.retention_min_ms == 0) {
-            one.retention_min_ms = Self::NO_EARLY_DROPS_MS;
-        }
-        command::Settings {
-            retention_min_ms: match self.retention_min_ms == Self::DEFAULT.retention_min_ms {
-                true => Self::NO_EARLY_DROPS_MS,
-                false => self.retention_min_ms,
-            },
-            retention_overrides: Some(overrides),
-            ..command::Settings::default()
-        }
-    }
-
-    /// Resets the settings of the features that a group lacks to their defaults.
-    pub(crate) fn limited_to(mut self, features: Features) -> Self {
-        if !features.has(Feature::Grace) {
-            self.retention_grace_ms = Self::DEFAULT.retention_grace_ms;
-        }
-        if !features.has(Feature::RoomRules) {
-            self.room_rules = RoomRules::NONE;
-        }
-        if features.has(Feature::Permissions) {
-            return self;
-        }
-        Self {
-            sessions_per_identity_max: Self::DEFAULT.sessions_per_identity_max,
-            sessions_per_identity_policy: Self::DEFAULT.sessions_per_identity_policy,
             ..self
         }
     }

@@ -22,7 +22,7 @@ fn a_text_may_reach_its_limit_but_not_exceed_it() {
         ("connect s2 pid=p2 / name=", SUBSCRIBER_NAME_BYTES_MAX),
     ] {
         let accepted = [max - 1, max, max + 1].map(|bytes| {
-            let mut group = Group::configured(FEATURE_LEVEL, "event_bytes_max=50");
+            let mut group = Group::configured("event_bytes_max=50");
             let line = format!("{prefix}{}", "1".repeat(bytes));
             group.ops(&["connect s1 pid=p1 /", &line])[1] == OpResult::Done
         });
@@ -46,7 +46,7 @@ fn the_names_in_rejected_operations_count_as_work() {
         ),
         format!("ack-all 11 except={}", list("s1#1:1.0", 127)),
     ] {
-        let mut group = Group::configured(FEATURE_LEVEL, "");
+        let mut group = Group::configured("");
         let effects = group.entry(&vec![operation(&line); 257]);
         let applied = effects.iter().filter(|it| matches!(it, Effect::Op { .. }));
         assert_eq!((applied.count(), group.is_suspended), (256, true), "{line}");
@@ -59,14 +59,14 @@ fn an_ignored_bootstrap_may_name_an_unknown_level() {
     group.line(&format!("found epoch=8 level={}", FEATURE_LEVEL + 1));
     assert_eq!(
         (group.state.epoch(), group.state.feature_level()),
-        (Some(7), 1)
+        (Some(7), FEATURE_LEVEL)
     );
 }
 
 #[test]
 fn the_event_at_a_subscribers_cursor_is_not_pinned_after_a_leave() {
     for is_acknowledged in [false, true] {
-        let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000");
+        let mut group = Group::configured("retention_ms=1000");
         group.ops(&[
             "connect s1 pid=p1 / name=mail manual=yes rooms=a",
             "publish server / to=a",

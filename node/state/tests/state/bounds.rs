@@ -76,6 +76,7 @@ fn expired_pids_are_forgotten_after_ten_thousand() {
         .map(|kind| command::Op { kind: Some(kind) });
     group.batch(ops.collect());
     group.line("tick +120000");
+    (0..100).for_each(|_| group.line("tick"));
     let resume = |number| command::Op {
         kind: Some(Kind::Resume(command::Resume {
             pid: pid(number),
@@ -272,8 +273,7 @@ fn a_namespace_over_the_limit_is_rejected_until_another_is_empty() {
 
 #[test]
 fn early_drops_are_spread_over_entries() {
-    let mut group = Group::new();
-    group.line("configure retention_min_ms=1000");
+    let mut group = Group::configured("retention_min_ms=1000");
     group.ops(&["connect s1 pid=p1 /", "connect s2 pid=p2 /"]);
     let events = 5_000;
     for _ in 0..events / 500 {
@@ -337,10 +337,12 @@ fn names_are_charged_like_the_bytes_they_take() {
     for _ in 0..10 {
         group.ops(&[&publish]);
     }
-    assert_eq!(group.state.counts().events, 2);
+    // Two of them remain, and the small event of the other room.
+    assert_eq!(group.state.counts().events, 3);
     // A duplicate name is charged once.
     group.ops(&["publish server / to=a,a except=b,b x"]);
-    assert_eq!(charged(&group), 2 * (64 + 40_000 + 1) + 64 + 33 + 33 + 1);
+    let earlier = 2 * (64 + 40_000 + 1) + 64 + 33 + 1;
+    assert_eq!(charged(&group), earlier + 64 + 33 + 33 + 1);
 }
 
 #[test]
@@ -398,7 +400,7 @@ fn records_are_bounded_by_their_bytes_too() {
 #[test]
 fn guests_leave_one_share_of_the_namespaces_to_identities() {
     let mut group = Group::new();
-    group.line("level 6");
+
     group.line("configure namespaces_max=64");
     let mut connect = |n: u8, who: &str| {
         group.ops(&[&format!("connect s{n} pid=p{n} /n{n} {who}")]) == [OpResult::Done]
@@ -408,13 +410,12 @@ fn guests_leave_one_share_of_the_namespaces_to_identities() {
 }
 
 #[test]
-fn a_namespace_that_was_full_before_level_6_gets_shares_gradually() {
-    let mut group = Group::new();
-    group.line("configure retention_count=100");
+fn a_namespace_that_was_full_before_the_raise_gets_shares() {
+    let mut group = Group::replaying(1, "retention_count=100");
     group.ops(&["connect s1 pid=p1 / as=eve", "connect s2 pid=p2 / as=ada"]);
     let flood = ["publish s1#1 / to=loud x"; 300];
     group.ops(&flood);
-    group.line("level 6");
+    group.raise();
     group.ops(&["publish s2#1 / to=quiet x"]);
     assert!(GroupState::decode(&group.state.encode()).unwrap() == group.state);
     group.ops(&flood);
@@ -427,7 +428,7 @@ fn a_namespace_that_was_full_before_level_6_gets_shares_gradually() {
 
 #[test]
 fn a_log_remembers_its_last_256_earlier_epochs() {
-    let mut group = Group::configured(roomcast_state::FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     for epoch in 8..=8 + 256 {
         group.line(&format!("epoch {epoch} through=2"));
     }
@@ -437,7 +438,7 @@ fn a_log_remembers_its_last_256_earlier_epochs() {
 
 #[test]
 fn losing_the_events_of_many_subscribers_takes_several_entries() {
-    let mut group = Group::configured(9, "subscribers_max=1000");
+    let mut group = Group::configured("subscribers_max=1000");
     for n in 1..=200 {
         group.ops(&[&format!(
             "connect s{n} pid=p{n} / name=n{n} manual=yes rooms=a"

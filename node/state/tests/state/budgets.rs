@@ -3,7 +3,7 @@
 
 use proptest::prelude::*;
 use roomcast_proto::command::{self, MemoryLimit, command::Body};
-use roomcast_state::{COMMAND_VERSION, FEATURE_LEVEL, MemoryDemand, OpResult, StateBytes};
+use roomcast_state::{COMMAND_VERSION, MemoryDemand, OpResult, StateBytes};
 
 use crate::group::{Group, reload};
 use crate::memory::{OVERLOADED, of_socket};
@@ -65,9 +65,9 @@ struct Groups {
 }
 
 impl Groups {
-    fn new(shape: Shape, level: u32, settings: &str) -> Self {
+    fn new(shape: Shape, settings: &str) -> Self {
         let settings = format!("retention_ms=1000 retention_min_ms=1000 {settings}");
-        let all = vec![Group::configured(level, &settings); shape.groups];
+        let all = vec![Group::configured(&settings); shape.groups];
         let mut groups = Self {
             shape,
             all,
@@ -168,7 +168,7 @@ impl Groups {
 
     /// `config check` must reject a lower limit for a full state, and accept the one that it names.
     fn check_prediction(&self) {
-        let states = Vec::from_iter(self.all.iter().map(|group| group.state.clone()));
+        let states = Vec::from_iter(self.all.iter().map(|group| group.state.clone().into()));
         let demand = MemoryDemand::of(&states);
         assert!(!demand.fits(CAPACITY / 16 * 15), "{demand:?}");
         assert!(demand.fits(demand.all.total / 2 * 3), "{demand:?}");
@@ -213,22 +213,9 @@ impl Groups {
     }
 }
 
-#[test]
-fn groups_that_grow_equally_share_the_overdraft_of_level_9() {
-    let shape = Shape {
-        groups: 4,
-        customers: 400,
-        burst: 25,
-        is_delayed: false,
-    };
-    let mut groups = Groups::new(shape, 9, "");
-    groups.flood("publish server {ns} to=user:{n}", CAPACITY + CAPACITY / 8);
-    assert!(groups.bytes().total > CAPACITY / 8 * 7);
-}
-
 /// Floods the state with events. They must leave about an eighth free, in which users log in.
 fn check_event_flood(shape: Shape, settings: &str, flood: &str, subscribers: usize) {
-    let mut groups = Groups::new(shape, FEATURE_LEVEL, settings);
+    let mut groups = Groups::new(shape, settings);
     for number in 0..subscribers {
         groups.settle();
         let subscribe = "connect s1 {ns} name=n{n} rooms=all";
@@ -246,7 +233,7 @@ fn check_event_flood(shape: Shape, settings: &str, flood: &str, subscribers: usi
 fn check_session_flood(shape: Shape, flood: &str) {
     // Without a delay, only the tolerance of a measurement remains.
     let bytes_max = CAPACITY + OVERSHOOT / if shape.is_delayed { 1 } else { 2 };
-    let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
+    let mut groups = Groups::new(shape, "");
     groups.flood(flood, bytes_max);
     assert!(groups.bytes().total > CAPACITY / 2, "{:?}", groups.bytes());
     for customer in [0, 9_999].repeat(50) {
@@ -271,7 +258,7 @@ fn a_delayed_measurement_refills_neither_the_reserve_nor_the_overdraft() {
         check_event_flood(shape, settings, flood, 300);
         // A refilled overdraft would fit into `OVERSHOOT`. Equal groups need none of that.
         for burst in [30, 150, 299] {
-            let mut groups = Groups::new(Shape { burst, ..shape }, FEATURE_LEVEL, settings);
+            let mut groups = Groups::new(Shape { burst, ..shape }, settings);
             groups.flood(flood, CAPACITY / 8 * 7);
         }
     }
@@ -312,7 +299,7 @@ fn one_large_join_in_each_group_leaves_memory_for_new_clients() {
     };
     // A second member and a durable subscriber each add a set to every room.
     for (members, name) in [(1, ""), (2, ""), (1, "name=n{n}"), (2, "name=n{n}")] {
-        let mut groups = Groups::new(shape, FEATURE_LEVEL, "");
+        let mut groups = Groups::new(shape, "");
         for customer in (1..=4).cycle().take(4 * members) {
             groups.apply(customer, &format!("connect s1 {{ns}} {name}"));
         }

@@ -7,7 +7,7 @@ use prost::Message;
 use roomcast_proto::command::Command;
 use roomcast_state::queries::{FenceStatus, Query};
 use roomcast_state::thin::{LocalState, Page, Router};
-use roomcast_state::{Effect, FEATURE_LEVEL, Fence, GroupState, OpResult, Verdict};
+use roomcast_state::{Effect, Fence, GroupState, OpResult, Verdict};
 use roomcast_types::ids::Position;
 
 use crate::script;
@@ -41,14 +41,14 @@ impl Cell {
     }
 
     fn start(mut state: GroupState, epoch: u64) -> Self {
-        let line = format!("found epoch={epoch} level={FEATURE_LEVEL}");
+        let line = format!("found epoch={epoch} ");
         let command = script::command(&line, &[]).expect("a command");
         let index = state.position().index + 1;
         state
             .apply_command(index, &command)
             .expect("a known command");
         let mut cell = Self {
-            gateway: LocalState::thin_part(&state, 1),
+            gateway: crate::thin::started(&state),
             router: Router::starting_at(&state),
             state,
             epoch,

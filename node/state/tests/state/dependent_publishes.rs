@@ -1,7 +1,7 @@
 //! Tests the publishes that depend on earlier ones, and the notices of deletions.
 
 use roomcast_proto::command::op::Kind;
-use roomcast_state::{Feature, Fence, HistoryFrom, OpResult, Refusal};
+use roomcast_state::{Fence, HistoryFrom, OpResult, Refusal};
 
 use crate::group::{Group, reload};
 use crate::script::operation;
@@ -10,7 +10,7 @@ const OUT_OF_ORDER: OpResult = OpResult::Refused(Refusal::OutOfOrder);
 
 #[test]
 fn a_rejected_publish_rejects_all_of_its_successors() {
-    let mut group = Group::configured(Feature::PublishOrder.level(), "event_bytes_max=1024");
+    let mut group = Group::configured("event_bytes_max=1024");
     let large = format!("publish server / to=r key=a {}", "x".repeat(1025));
     let successors = [
         "publish server / to=r key=b after=a x",
@@ -27,20 +27,10 @@ fn a_rejected_publish_rejects_all_of_its_successors() {
 }
 
 #[test]
-fn older_levels_ignore_predecessors_and_deletions_as_older_builds_do() {
-    let mut group = Group::configured(Feature::PublishOrder.level() - 1, "");
-    let results = group.ops(&[
-        "publish server / after=a x",
-        "publish server / deletes=7:1.0 x",
-    ]);
-    assert_eq!(results, [const { OpResult::Done }; 2]);
-}
-
-#[test]
 fn a_deletion_with_a_notice_passes_only_the_fence_of_a_closed_namespace() {
     let leaving = OpResult::Refused(Refusal::Fenced(Fence::Leaving));
     for (change, expected) in [("close", OpResult::Done), ("begin", leaving)] {
-        let mut group = Group::configured(Feature::Moderation.level(), "");
+        let mut group = Group::configured("");
         group.ops(&["publish server /a to=r x"]);
         let (epoch, event) = (group.state.epoch().unwrap(), group.state.last_event());
         group.ops(&[&format!("fence {change} /a")]);
@@ -59,47 +49,37 @@ fn spam(group: &mut Group) -> String {
 
 #[test]
 fn in_a_full_namespace_a_notice_takes_the_place_of_its_event() {
-    let (level, overloaded) = (
-        Feature::Notices.level(),
-        OpResult::Refused(Refusal::Overloaded),
-    );
-    for (level, expected) in [(level - 1, overloaded), (level, OpResult::Done)] {
-        let mut group = Group::configured(level, "");
-        let notice = spam(&mut group);
-        let event = group.state.last_event();
-        group.line("memory 1 own=0 sessions=0");
-        assert_eq!(group.ops(&[&notice]), std::slice::from_ref(&expected));
-        reload(&mut group);
-        assert_eq!(group.state.is_kept("/", event), expected != OpResult::Done);
-        let page = group
-            .state
-            .room_events("/", "r", HistoryFrom::After(event), 9);
-        let notices = usize::from(expected == OpResult::Done);
-        assert_eq!((page.positions.len(), page.complete), (notices, true));
-        assert_eq!(group.state.counts().events, 1);
-    }
+    let mut group = Group::configured("");
+    let notice = spam(&mut group);
+    let event = group.state.last_event();
+    group.line("memory 1 own=0 sessions=0");
+    assert_eq!(group.ops(&[&notice]), [OpResult::Done]);
+    reload(&mut group);
+    assert!(!group.state.is_kept("/", event));
+    let page = group
+        .state
+        .room_events("/", "r", HistoryFrom::After(event), 9);
+    assert_eq!((page.positions.len(), page.complete), (1, true));
+    assert_eq!(group.state.counts().events, 1);
 }
 
 #[test]
 fn a_join_counts_no_notice_toward_last() {
-    let level = Feature::Notices.level();
-    for (level, replays_event) in [(level - 1, false), (level, true)] {
-        let mut group = Group::configured(level, "");
-        group.ops(&["publish server / to=r honest"]);
-        let honest = group.state.last_event();
-        let notice = spam(&mut group);
-        let results = group.ops(&[&notice, "connect s1 / pid=p1", "join s1#1 r last=1"]);
-        let OpResult::Joined(joined) = &results[2] else {
-            panic!("{results:?}");
-        };
-        assert_eq!(joined.start < honest, replays_event);
-    }
+    let mut group = Group::configured("");
+    group.ops(&["publish server / to=r honest"]);
+    let honest = group.state.last_event();
+    let notice = spam(&mut group);
+    let results = group.ops(&[&notice, "connect s1 / pid=p1", "join s1#1 r last=1"]);
+    let OpResult::Joined(joined) = &results[2] else {
+        panic!("{results:?}");
+    };
+    assert!(joined.start < honest);
 }
 
 #[test]
 fn a_retry_that_states_its_age_fails_if_its_key_may_be_forgotten() {
     const EXPIRED: OpResult = OpResult::Refused(Refusal::KeyExpired);
-    let mut group = Group::configured(Feature::RetryAges.level(), "keys_max=2");
+    let mut group = Group::configured("keys_max=2");
     let publish = |key: &str, age_ms: u32| format!("publish server / key={key} age={age_ms} x");
     let results = group.ops(&[&publish("a", 5), &publish("b", 300_000)]);
     assert_eq!(results, [OpResult::Done, EXPIRED]);
@@ -110,7 +90,7 @@ fn a_retry_that_states_its_age_fails_if_its_key_may_be_forgotten() {
 
 #[test]
 fn a_client_cannot_use_up_the_key_of_its_handler() {
-    let mut group = Group::configured(Feature::HandlerKeys.level(), "");
+    let mut group = Group::configured("");
     group.ops(&["connect s1 / pid=p1", "publish s1#1 / to=r key=k forged"]);
     let mut emit = operation("publish s1#1 / to=r key=k real");
     let Some(Kind::Publish(publish)) = &mut emit.kind else {
@@ -129,7 +109,7 @@ fn a_client_cannot_use_up_the_key_of_its_handler() {
 
 #[test]
 fn a_silent_deletion_can_be_announced_once_and_its_notice_cannot_be_deleted() {
-    let mut group = Group::configured(Feature::Moderation.level(), "");
+    let mut group = Group::configured("");
     group.ops(&["publish server / to=r x"]);
     let first = group.state.last_event();
     let delete = format!("delete / 7:{}.0", first.index);

@@ -1,7 +1,7 @@
 //! Examples of closing, purging and moving namespaces. `model_fences` has the random tests.
 
 use roomcast_proto::command::{self, op::Kind};
-use roomcast_state::{Counts, Effect, Feature, Fence, HistoryFrom, OpResult, Refusal};
+use roomcast_state::{Counts, Effect, Fence, HistoryFrom, OpResult, Refusal};
 use roomcast_types::ids::Position;
 
 use crate::cell::Cell;
@@ -78,7 +78,7 @@ fn a_fence_rejects_every_write_from_its_position_on() {
 
 #[test]
 fn a_fence_rejects_a_token_renewal() {
-    let mut group = Group::configured(Feature::Fences.level(), "");
+    let mut group = Group::configured("");
     group.ops(&["connect s1 pid=p1 /a"]);
     let kind = Some(Kind::Renew(command::Renew {
         socket: script::reference("s1#1"),
@@ -89,9 +89,7 @@ fn a_fence_rejects_a_token_renewal() {
 }
 
 #[test]
-fn a_change_needs_the_feature_level_and_valid_patterns() {
-    let mut old = Group::configured(Feature::Fences.level() - 1, "");
-    assert_eq!(old.ops(&["fence close /a"]), [INVALID]);
+fn a_change_needs_valid_patterns() {
     let mut cell = Cell::new("");
     assert_eq!(cell.op("fence close /a b"), INVALID);
     assert_eq!(cell.fence("/a"), None);

@@ -1,8 +1,6 @@
 //! Fixes the bytes that each kind of change counts for. They decide which operations are rejected,
 //! so replicas of different versions must agree on them.
 
-use roomcast_state::FEATURE_LEVEL;
-
 use crate::group::Group;
 use crate::script::socket_id;
 
@@ -14,13 +12,9 @@ fn counted(group: &Group) -> (i64, i64) {
 
 #[test]
 fn each_operation_counts_for_a_fixed_number_of_bytes() {
-    check_operations(9, 0);
-    check_operations(FEATURE_LEVEL, 68);
-}
-
-/// `pin` is what a publish reserves for one durable subscriber.
-fn check_operations(level: u32, pin: i64) {
-    let (mut group, mut total) = (Group::configured(level, ""), (0, 0));
+    // What a publish reserves for one durable subscriber.
+    let pin = 68;
+    let (mut group, mut total) = (Group::configured(""), (0, 0));
     let session = 1_040 + 2 * socket_id(1).to_string().len() as i64;
     for (line, events, sessions) in [
         ("connect s1 pid=p1 /", 4_000, session + 1_500),
@@ -50,7 +44,7 @@ fn check_operations(level: u32, pin: i64) {
 
 #[test]
 fn a_deleted_room_counts_for_its_tombstone_until_it_is_created_again() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000");
+    let mut group = Group::configured("retention_ms=1000");
     group.ops(&["connect s1 pid=p1 /", "publish server / to=hall"]);
     group.line("tick +1000");
     assert_eq!(counted(&group).0, 4_168);
@@ -61,7 +55,7 @@ fn a_deleted_room_counts_for_its_tombstone_until_it_is_created_again() {
 /// Returns the bytes of four events, two of which are charged to two shares of one identity.
 fn with_charged_events(settings: &str) -> i64 {
     let settings = format!("retention_ms=1000 retention_count=4 {settings}");
-    let mut group = Group::configured(FEATURE_LEVEL, &settings);
+    let mut group = Group::configured(&settings);
     group.ops(&["connect s1 pid=p1 / as=ada"]);
     for room in ["a", "b", "a", "a"] {
         group.ops(&[&format!("publish s1#1 / to={room}")]);

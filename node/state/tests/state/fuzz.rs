@@ -118,7 +118,7 @@ fn fuzz_commands() {
                 true => mutator.protobuf(entry).into(),
                 false => entry.clone(),
             };
-            black_box((kept::trim(&entry, &[0, 2]), state.for_gateway(2, &entry, 0)));
+            black_box(kept::trim(&entry, &[0, 2]));
             is_applied &= apply(&mut state, &entry);
         }
         assert_eq!(state.check_since(&log[at].0), Ok(()));

@@ -1,7 +1,7 @@
 //! Tests that a change of the retention settings can be undone during its grace period.
 
 use roomcast_proto::command::command::Body;
-use roomcast_state::{FEATURE_LEVEL, HistoryFrom, OpResult, Removals, ReplayPoint};
+use roomcast_state::{HistoryFrom, OpResult, Removals, ReplayPoint};
 use roomcast_types::ids::Position;
 
 use crate::group::{Group, reload};
@@ -23,8 +23,8 @@ fn settle(group: &mut Group, line: &str) {
 }
 
 /// Returns a group in which only a rule retains five events.
-fn with_inbox(level: u32, settings: &str) -> Group {
-    let mut group = Group::configured(level, &format!("{INBOX} {settings}"));
+fn with_inbox(settings: &str) -> Group {
+    let mut group = Group::configured(&format!("{INBOX} {settings}"));
     group.line(&format!("configure grace_ms={DAY_MS}"));
     group.ops(&["publish server / to=inbox x"; 5]);
     settle(&mut group, "tick +600000");
@@ -52,7 +52,7 @@ fn preview(group: &Group, settings: &str) -> Removals {
 
 #[test]
 fn putting_a_rule_back_restores_its_events_and_those_published_meanwhile() {
-    let mut group = with_inbox(FEATURE_LEVEL, "");
+    let mut group = with_inbox("");
     settle(&mut group, "configure room_rules=none");
     assert_eq!((inbox(&group), hidden(&group)), ((0, false), Some(5)));
     assert!(group.state.floor("/") > Position::ZERO);
@@ -70,7 +70,7 @@ fn putting_a_rule_back_restores_its_events_and_those_published_meanwhile() {
 
 #[test]
 fn hidden_events_are_dropped_when_the_period_ends_or_is_ended() {
-    let mut group = with_inbox(FEATURE_LEVEL, "");
+    let mut group = with_inbox("");
     settle(&mut group, "configure room_rules=none");
     let grace = group.state.grace().unwrap();
     assert_eq!(group.state.next_due(), Some(grace.ends_us));
@@ -89,7 +89,7 @@ fn hidden_events_are_dropped_when_the_period_ends_or_is_ended() {
 
 #[test]
 fn only_changes_that_retain_less_count_towards_the_limit_on_periods() {
-    let mut group = with_inbox(FEATURE_LEVEL, "");
+    let mut group = with_inbox("");
     settle(&mut group, "configure room_rules=none");
     for last in (1..=30).chain((15..30).rev()) {
         settle(&mut group, &format!("configure room_rules=/:a:0:{last}"));
@@ -102,7 +102,7 @@ fn only_changes_that_retain_less_count_towards_the_limit_on_periods() {
 
 #[test]
 fn a_former_rule_still_protects_its_events_from_a_flood() {
-    let mut group = with_inbox(FEATURE_LEVEL, "retention_count=40");
+    let mut group = with_inbox("retention_count=40");
     settle(&mut group, "configure room_rules=none");
     for n in 0..100 {
         group.ops(&[&format!("publish server / to=job{n} x")]);
@@ -114,7 +114,7 @@ fn a_former_rule_still_protects_its_events_from_a_flood() {
 #[test]
 fn a_former_rule_does_not_take_the_protection_of_a_current_one() {
     for wait in ["tick", "tick +600000"] {
-        let mut group = with_inbox(FEATURE_LEVEL, "retention_count=40");
+        let mut group = with_inbox("retention_count=40");
         settle(&mut group, "configure room_rules=/:*:900000000:0");
         for n in 0..100 {
             if n == 30 {
@@ -129,7 +129,7 @@ fn a_former_rule_does_not_take_the_protection_of_a_current_one() {
 
 #[test]
 fn a_busy_room_loses_its_own_events_before_hidden_ones() {
-    let mut group = with_inbox(FEATURE_LEVEL, "retention_count=100");
+    let mut group = with_inbox("retention_count=100");
     for n in 0..30 {
         group.ops(&[&format!("publish server / to=inbox{n} x")]);
     }
@@ -141,7 +141,7 @@ fn a_busy_room_loses_its_own_events_before_hidden_ones() {
 
 #[test]
 fn hiding_events_takes_little_memory_and_an_undo_returns_it() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     for n in 0..500 {
         group.ops(&[&format!("publish server / to=job{n} x")]);
     }
@@ -156,7 +156,7 @@ fn hiding_events_takes_little_memory_and_an_undo_returns_it() {
 
 #[test]
 fn a_join_reports_hidden_events_as_a_gap_and_replays_them_once_they_are_restored() {
-    let mut group = with_inbox(FEATURE_LEVEL, "");
+    let mut group = with_inbox("");
     group.ops(&["publish server / to=inbox x", "connect s1 pid=p1 /"]);
     for (rules, expected) in [("room_rules=none", (1, false)), (INBOX, (5, true))] {
         settle(&mut group, &format!("configure {rules}"));
@@ -173,7 +173,7 @@ fn a_join_reports_hidden_events_as_a_gap_and_replays_them_once_they_are_restored
 #[test]
 fn a_shorter_retention_does_not_keep_acknowledged_events_for_the_former_maximum() {
     let settings = "retention_ms=9000000 retention_min_ms=120000";
-    let mut group = Group::configured(FEATURE_LEVEL, settings);
+    let mut group = Group::configured(settings);
     group.ops(&["connect s1 pid=p1 /", "publish server / x"]);
     let ack = format!("ack s1#1 7:{}.1", group.index);
     settle(&mut group, "configure retention_ms=1000 grace_ms=9000000");
@@ -187,23 +187,21 @@ fn a_shorter_retention_does_not_keep_acknowledged_events_for_the_former_maximum(
 #[test]
 fn a_preview_counts_what_a_change_would_remove_or_restore() {
     let counts = |it: Removals| (it.expired, it.evicted, it.restored, it.grace_ms);
-    for (level, grace_ms, restored) in [(FEATURE_LEVEL, DAY_MS, 5), (8, 0, 0)] {
-        let mut group = with_inbox(level, "");
-        group.ops(&["publish server / to=inbox x"]);
-        for (change, expired, evicted) in [
-            ("room_rules=none", 5, 0),
-            ("room_rules=/:inbox:0:3", 2, 0),
-            ("retention_ms=1", 0, 0),
-            ("retention_count=4", 0, 2),
-        ] {
-            let expected = (expired, evicted, 0, grace_ms);
-            assert_eq!(counts(preview(&group, change)), expected, "{change}");
-            let mut changed = group.clone();
-            settle(&mut changed, &format!("configure {change}"));
-            assert_eq!(inbox(&changed).0 as u64, 6 - expired - evicted);
-        }
-        settle(&mut group, "configure room_rules=none");
-        assert_eq!(counts(preview(&group, INBOX)), (0, 0, restored, grace_ms));
-        assert_eq!(counts(preview(&group, "grace_ms=0")), (0, restored, 0, 0));
+    let mut group = with_inbox("");
+    group.ops(&["publish server / to=inbox x"]);
+    for (change, expired, evicted) in [
+        ("room_rules=none", 5, 0),
+        ("room_rules=/:inbox:0:3", 2, 0),
+        ("retention_ms=1", 0, 0),
+        ("retention_count=4", 0, 2),
+    ] {
+        let expected = (expired, evicted, 0, DAY_MS);
+        assert_eq!(counts(preview(&group, change)), expected, "{change}");
+        let mut changed = group.clone();
+        settle(&mut changed, &format!("configure {change}"));
+        assert_eq!(inbox(&changed).0 as u64, 6 - expired - evicted);
     }
+    settle(&mut group, "configure room_rules=none");
+    assert_eq!(counts(preview(&group, INBOX)), (0, 0, 5, DAY_MS));
+    assert_eq!(counts(preview(&group, "grace_ms=0")), (0, 5, 0, 0));
 }

@@ -1,7 +1,7 @@
 //! Drives one state with transcript lines, for tests that need thousands of operations.
 
 use roomcast_proto::command::{self, command::Body};
-use roomcast_state::{COMMAND_VERSION, Effect, GroupState, OpResult};
+use roomcast_state::{COMMAND_VERSION, Effect, FEATURE_LEVEL, GroupState, OpResult, Settings};
 
 use crate::script;
 
@@ -32,13 +32,22 @@ impl Group {
         group
     }
 
-    /// Returns a group at a feature level, with settings in the syntax of a transcript. It has no
-    /// grace periods until a test sets `grace_ms`.
-    pub(crate) fn configured(level: u32, settings: &str) -> Self {
-        let mut group = Self::new();
-        group.line(&format!("level {level}"));
+    /// Returns a group with settings in the syntax of a transcript. It has no early drops and no
+    /// grace periods until a test sets `retention_min_ms` or `grace_ms`.
+    pub(crate) fn configured(settings: &str) -> Self {
+        let never = Settings::NO_EARLY_DROPS_MS;
+        let mut group = Self::bootstrapped(&format!("retention_min_ms={never}"));
         group.line(&format!("configure grace_ms=0 {settings}"));
         group
+    }
+
+    /// Returns a group of a level that is only replayed. It has no snapshots until it is raised.
+    pub(crate) fn replaying(level: u32, settings: &str) -> Self {
+        Self::bootstrapped(&format!("level={level} grace_ms=0 {settings}"))
+    }
+
+    pub(crate) fn raise(&mut self) {
+        self.line(&format!("level {FEATURE_LEVEL}"));
     }
 
     pub(crate) fn line(&mut self, line: &str) {

@@ -109,7 +109,7 @@ proptest! {
         after in any::<prop::sample::Index>(),
         later in 0..10usize,
     ) {
-        let mut log = Log::new("level=7 retention_count=8");
+        let mut log = Log::new("retention_count=8");
         let all: Vec<_> = targets.iter().map(|rooms| log.publish(rooms)).collect();
         let after = after.index(all.len());
         let is_retained = |number: &usize, log: &Log| log.state.is_kept("/", all[*number]);
@@ -139,7 +139,7 @@ proptest! {
         targets in prop::collection::vec(prop::sample::select(&["a", "b", "a,b", "c"][..]), 0..16),
         last in 1..4usize,
     ) {
-        let mut log = Log::new("level=8 retention_count=8");
+        let mut log = Log::new("retention_count=8");
         let all: Vec<_> = targets.iter().map(|rooms| (log.publish(rooms), *rooms)).collect();
         let newest = |only_retained: bool| {
             let of_room = |room| {
@@ -164,7 +164,7 @@ proptest! {
 
 #[test]
 fn a_subscriber_continues_after_its_last_acknowledgement_in_the_rooms_that_it_may_read() {
-    let mut log = Log::new("level=7");
+    let mut log = Log::new("");
     let events = ["a", "b", "a", "b"].map(|room| log.publish(room));
     log.run("connect s1 pid=p1 / name=mail manual=yes");
     let (join, _) = log.run("join s1#1 a b after=7:1.0");
@@ -183,20 +183,8 @@ fn a_subscriber_continues_after_its_last_acknowledgement_in_the_rooms_that_it_ma
 }
 
 #[test]
-fn below_its_level_a_starting_point_changes_no_state_and_is_incomplete() {
-    let mut log = Log::new("level=6");
-    log.publish("a");
-    log.run("connect s1 pid=p1 /");
-    let mut older = log.clone();
-    older.run("join s1#1 a");
-    log.run("join s1#1 a after=7:1.0");
-    assert!(!log.last_join().complete);
-    assert_eq!(log.state, older.state);
-}
-
-#[test]
 fn endless_joins_cost_the_client_its_old_offsets_and_not_the_server_its_memory() {
-    let mut log = Log::new("level=7 lifecycle_records=0");
+    let mut log = Log::new("lifecycle_records=0");
     log.publish("a");
     log.run("connect s1 pid=p1 /");
     let sizes = [(); 2].map(|()| {
@@ -211,14 +199,14 @@ fn endless_joins_cost_the_client_its_old_offsets_and_not_the_server_its_memory()
 
 #[test]
 fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
-    let mut log = Log::new("level=7");
+    let mut log = Log::new("");
     log.run("connect s1 pid=p1 / name=mail");
     log.run("connect s2 pid=p2 /");
     for (resume, is_takeover) in [
         ("- / name=mail generation=1", true),
         ("- / name=mail generation=1", false),
-        ("p1 / generation=3 moved=yes", false),
-        ("p1 / generation=4", true),
+        ("p1 / generation=2 moved=yes", false),
+        ("p1 / generation=3", true),
         ("p2 / generation=1", false),
     ] {
         log.run(&format!("resume {resume}"));
@@ -228,7 +216,7 @@ fn only_a_current_resume_of_a_subscriber_is_a_takeover() {
 
 #[test]
 fn a_move_does_not_reopen_a_connection_that_the_log_has_closed() {
-    let mut log = Log::new("level=10");
+    let mut log = Log::new("");
     log.run("connect s1 pid=p1 /");
     log.run("away s1#1");
     let (_, result) = log.run("resume p1 / generation=1 moved=yes");
@@ -237,7 +225,7 @@ fn a_move_does_not_reopen_a_connection_that_the_log_has_closed() {
 
 #[test]
 fn an_attempt_that_arrived_before_the_last_resume_is_not_a_takeover() {
-    let mut log = Log::new("level=7");
+    let mut log = Log::new("");
     let (connect, _) = log.run("connect s1 pid=p1 / name=mail");
     let (resume, _) = log.run(&format!("resume - / name=mail seen={}", connect.index));
     assert!(log.has_takeover());
@@ -251,7 +239,7 @@ fn an_attempt_that_arrived_before_the_last_resume_is_not_a_takeover() {
 
 #[test]
 fn a_loss_is_repeated_until_something_of_the_new_subscription_has_arrived() {
-    let mut log = Log::new("level=7");
+    let mut log = Log::new("");
     let (old, _) = log.run("connect s1 pid=p1 / name=mail");
     let (new, _) = log.run("connect s2 pid=p2 / name=mail");
     log.state = GroupState::decode(&log.state.encode()).expect("its own snapshot");
@@ -286,7 +274,7 @@ fn a_loss_is_repeated_until_something_of_the_new_subscription_has_arrived() {
 
 #[test]
 fn a_subscriber_and_a_join_continue_after_the_offset_of_a_lost_event() {
-    let mut log = Log::new("level=10");
+    let mut log = Log::new("");
     log.run("connect s1 pid=p1 / name=mail");
     log.run("join s1#1 a");
     let last = log.publish("a");
@@ -322,7 +310,7 @@ fn a_session_from_level_9_stores_a_removal_after_the_level_has_risen() {
     let mut log = Log::new("level=9");
     log.run("connect s1 pid=p1 / meta=yes");
     log.run("join s1#1 a");
-    log.apply("level 10", &[]);
+    log.apply("level 11", &[]);
     log.run("sockets-leave / a");
     let session = log.state.sessions().next().expect("a session");
     assert_eq!(session.removals().len(), 1);
@@ -330,7 +318,7 @@ fn a_session_from_level_9_stores_a_removal_after_the_level_has_risen() {
 
 #[test]
 fn an_event_that_was_not_for_the_session_is_not_lost() {
-    let mut log = Log::new("level=7 retention_count=2");
+    let mut log = Log::new("retention_count=2");
     let [sent, _excluded] = ["a", "a"].map(|room| log.publish(room));
     log.run("connect s1 pid=p1 / name=mail manual=yes");
     let (join, _) = log.run("join s1#1 a after=7:1.0");
@@ -345,7 +333,7 @@ fn an_event_that_was_not_for_the_session_is_not_lost() {
 #[test]
 fn a_join_replays_exactly_the_events_between_its_starting_point_and_itself() {
     for start in 0..3 {
-        let mut log = Log::new("level=7");
+        let mut log = Log::new("");
         let events = ["a,b"; 3].map(|rooms| log.publish(rooms));
         log.run("connect s1 pid=p1 / rooms=c");
         let (join, _) = log.run(&format!("join s1#1 a after=7:{}", events[start]));
@@ -377,7 +365,7 @@ fn a_join_replays_exactly_the_events_between_its_starting_point_and_itself() {
 #[test]
 fn a_join_skips_the_events_that_arrived_through_a_room_that_was_not_left() {
     for has_left in [false, true] {
-        let mut log = Log::new("level=7");
+        let mut log = Log::new("");
         let [unseen, replayed] = ["a,b"; 2].map(|rooms| log.publish(rooms));
         log.run("connect s1 pid=p1 /");
         log.run(&format!("join s1#1 a after=7:{unseen}"));
@@ -401,7 +389,7 @@ fn a_join_skips_the_events_that_arrived_through_a_room_that_was_not_left() {
 #[test]
 fn only_an_incomplete_join_by_the_server_has_a_gap_notice() {
     for (by, start, expected) in [("server", 0, "a"), ("server", 1, ""), ("client", 0, "")] {
-        let mut log = Log::new("level=7 retention_count=2");
+        let mut log = Log::new("retention_count=2");
         let events = ["a"; 4].map(|room| log.publish(room));
         log.run("connect s1 pid=p1 /");
         let (join, _) = log.run(&format!("join s1#1 a by={by} after=7:{}", events[start]));
@@ -412,7 +400,7 @@ fn only_an_incomplete_join_by_the_server_has_a_gap_notice() {
 
 #[test]
 fn a_session_keeps_1024_replays_and_one_more_for_each_of_its_rooms() {
-    let mut log = Log::new("level=7 lifecycle_records=0");
+    let mut log = Log::new("lifecycle_records=0");
     log.publish("a");
     log.run("connect s1 pid=p1 /");
     let mut joins = Vec::new();

@@ -31,7 +31,6 @@ mod model_trials;
 mod print;
 mod properties;
 mod query_examples;
-mod released;
 mod replay;
 mod retention;
 mod room_rules;

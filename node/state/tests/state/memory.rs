@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use roomcast_proto::command::{self, Op, op::Kind};
-use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, Refusal, StateBytes};
+use roomcast_state::{GroupState, HistoryFrom, OpResult, Refusal, StateBytes};
 
 use crate::group::{Group, reload};
 use crate::script::operation;
@@ -105,7 +105,7 @@ fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
     for workload in WORKLOADS.lines() {
         let parts = Vec::from_iter(workload.split('|').map(str::trim));
         let count: usize = parts[0].parse().expect("a count");
-        let mut group = Group::configured(FEATURE_LEVEL, parts[1]);
+        let mut group = Group::configured(parts[1]);
         let grown = allocation_counter::measure(|| {
             repeat(&mut group, 0..count, parts[2]);
             (0..100).for_each(|_| group.line("tick +10"));
@@ -133,13 +133,13 @@ fn the_counted_memory_is_close_to_the_heap_for_every_kind_of_growth() {
 fn revocations_leave_memory_for_clients_and_some_fit_a_full_state() {
     const REVOKE: &str = "revoke identity=u{n} for=1000000";
     const FULL: OpResult = OpResult::Refused(Refusal::RevocationsFull);
-    let mut group = Group::bootstrapped(&format!("level={FEATURE_LEVEL} groups=64"));
+    let mut group = Group::bootstrapped("groups=64");
     limit(&mut group, CAPACITY);
     assert_eq!(repeat(&mut group, 0..1_000, REVOKE)[999], FULL);
     assert_eq!(100 * 64 * group.state.revocation_bytes() / CAPACITY, 75);
     assert_eq!(repeat(&mut group, 0..1, REVOKE), [OpResult::Done]);
 
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     flood(&mut group, "publish server / to={rooms}");
     limit(&mut group, CAPACITY / 2);
     assert_eq!(group.state.free_memory(), 0);
@@ -149,7 +149,7 @@ fn revocations_leave_memory_for_clients_and_some_fit_a_full_state() {
 
 #[test]
 fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     for tenant in 0..6 {
         flood(
             &mut group,
@@ -169,7 +169,7 @@ fn floods_leave_memory_for_a_quiet_namespace_and_for_new_clients() {
 #[test]
 fn joins_of_many_light_namespaces_leave_memory_for_new_clients() {
     for replay in ["", "last=1"] {
-        let mut group = Group::configured(FEATURE_LEVEL, "lifecycle_records=0");
+        let mut group = Group::configured("lifecycle_records=0");
         repeat(&mut group, 0..300, "publish server /{n} to=a");
         repeat(&mut group, 0..300, "connect s1 /{n} as=u rooms=a");
         // Each round adds a few kilobytes to every session.
@@ -191,7 +191,7 @@ fn joins_of_many_light_namespaces_leave_memory_for_new_clients() {
 
 #[test]
 fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     let quiet = ["publish server /quiet to=a"];
     group.ops(&quiet);
     for first in (0..4000).step_by(200) {
@@ -204,30 +204,29 @@ fn a_flood_of_new_namespaces_leaves_memory_for_a_quiet_one() {
 
 #[test]
 fn only_small_events_of_light_namespaces_have_an_overdraft() {
-    // The level, the part of the capacity at which the budget is full, and that with the overdraft.
-    for (level, full, overdrawn) in [(9, 256, 288), (FEATURE_LEVEL, 217, 224)] {
-        let mut group = Group::configured(level, "");
-        let (quiet, busy) = (["publish server /quiet to=a"], "publish server /{n} to=a");
-        group.ops(&quiet);
-        for _ in 0..10 {
-            repeat(&mut group, 0..200, busy);
-        }
-        let capacity = group.state.memory_bytes() * 256 / full;
-        for _ in 0..50 {
-            limit(&mut group, capacity);
-            repeat(&mut group, 0..200, busy);
-        }
-        limit(&mut group, capacity);
-        assert_eq!(repeat(&mut group, 199..201, busy), [OVERLOADED; 2]);
-        assert_eq!(group.ops(&quiet), [OpResult::Done]);
-        assert!(group.state.memory_bytes() < capacity * overdrawn / 256);
+    // The 256ths of the capacity at which the budget is full, and those with the overdraft.
+    let (full, overdrawn) = (217, 224);
+    let mut group = Group::configured("");
+    let (quiet, busy) = (["publish server /quiet to=a"], "publish server /{n} to=a");
+    group.ops(&quiet);
+    for _ in 0..10 {
+        repeat(&mut group, 0..200, busy);
     }
+    let capacity = group.state.memory_bytes() * 256 / full;
+    for _ in 0..50 {
+        limit(&mut group, capacity);
+        repeat(&mut group, 0..200, busy);
+    }
+    limit(&mut group, capacity);
+    assert_eq!(repeat(&mut group, 199..201, busy), [OVERLOADED; 2]);
+    assert_eq!(group.ops(&quiet), [OpResult::Done]);
+    assert!(group.state.memory_bytes() < capacity * overdrawn / 256);
 }
 
 #[test]
 fn one_namespace_can_fill_two_thirds_with_events_or_with_sessions() {
     for template in ["publish server / to={rooms}", "connect s1 / rooms={rooms}"] {
-        let mut group = Group::configured(FEATURE_LEVEL, "lifecycle_records=0");
+        let mut group = Group::configured("lifecycle_records=0");
         flood(&mut group, template);
         assert!(group.state.memory_bytes() > CAPACITY * 2 / 3, "{template}");
     }
@@ -235,13 +234,13 @@ fn one_namespace_can_fill_two_thirds_with_events_or_with_sessions() {
 
 #[test]
 fn clients_connect_to_a_state_that_level_9_has_overfilled() {
-    let mut group = Group::configured(9, "");
+    let mut group = Group::replaying(9, "");
     repeat(&mut group, 0..1_000, "publish server /{t} to={rooms}");
     let events = group.state.memory_bytes();
     limit(&mut group, events / 2);
     let connect = "connect s1 /{t} as=u{n} rooms=a";
     assert_eq!(repeat(&mut group, 0..1, connect), [OVERLOADED]);
-    group.line(&format!("level {FEATURE_LEVEL}"));
+    group.raise();
     reload(&mut group);
     assert_eq!(repeat(&mut group, 0..20, connect), vec![OpResult::Done; 20]);
     // Connects that create namespaces take no more than the sessions' eighth either.
@@ -255,7 +254,7 @@ fn clients_connect_to_a_state_that_level_9_has_overfilled() {
 
 #[test]
 fn subscribers_that_keep_up_reserve_only_the_pins_of_their_last_events() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     repeat(&mut group, 0..500, "connect s1 / name=n{n} rooms=a");
     repeat(
         &mut group,
@@ -277,7 +276,7 @@ fn subscribers_that_keep_up_reserve_only_the_pins_of_their_last_events() {
 
 #[test]
 fn a_namespace_accepts_events_again_after_its_subscribers_have_caught_up() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     repeat(&mut group, 0..500, "connect s1 / name=n{n} rooms=a");
     let publish = "publish server / to=a";
     flood(&mut group, publish);
@@ -291,7 +290,7 @@ fn a_namespace_accepts_events_again_after_its_subscribers_have_caught_up() {
 #[test]
 fn the_heaviest_user_is_rejected_before_the_others() {
     for growth in ["rooms={rooms}", ";publish s1#1 / to={rooms}"] {
-        let mut group = Group::configured(FEATURE_LEVEL, "");
+        let mut group = Group::configured("");
         group.ops(&["connect s1 / pid=p1 as=ada", "connect s2 / pid=p2 as=eve"]);
         for first in (0..2000).step_by(50) {
             limit(&mut group, CAPACITY);
@@ -311,7 +310,7 @@ fn the_heaviest_user_is_rejected_before_the_others() {
 
 #[test]
 fn a_lowered_limit_rejects_only_growth_and_drops_no_event() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     let keyed = "publish server / to=a key=k";
     group.ops(&["connect s1 / pid=p1 rooms=a,b data=12", keyed]);
     limit(&mut group, 1);
@@ -348,7 +347,7 @@ fn a_lowered_limit_rejects_only_growth_and_drops_no_event() {
 
 #[test]
 fn tombstones_and_records_give_way_and_hide_no_gap() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_count=1");
+    let mut group = Group::configured("retention_count=1");
     repeat(&mut group, 0..2000, "publish server /{t} to={rooms}");
     repeat(
         &mut group,
@@ -377,7 +376,7 @@ fn events_that_are_extended_or_pinned_later_stay_within_the_limit() {
         // These subscribers show no lag until their events leave retention.
         ("", 500, "", "a"),
     ] {
-        let mut group = Group::configured(FEATURE_LEVEL, &format!("retention_ms=1 {settings}"));
+        let mut group = Group::configured(&format!("retention_ms=1 {settings}"));
         repeat(
             &mut group,
             0..subscribers,
@@ -396,7 +395,7 @@ fn events_that_are_extended_or_pinned_later_stay_within_the_limit() {
 
 #[test]
 fn deleted_namespaces_do_not_fill_the_memory() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1");
+    let mut group = Group::configured("retention_ms=1");
     repeat(&mut group, 0..2000, "publish server /{n} to=a");
     limit(&mut group, 1 << 20);
     (0..100).for_each(|_| group.line("tick +1"));
@@ -406,7 +405,7 @@ fn deleted_namespaces_do_not_fill_the_memory() {
 
 #[test]
 fn a_delayed_measurement_rejects_only_heavy_namespaces() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     repeat(&mut group, 0..900, "publish server /busy to={rooms}");
     group.line(&format!("memory {CAPACITY} own=0"));
     let results = group.ops(&["publish server /busy", "publish server /quiet"]);
@@ -416,7 +415,7 @@ fn a_delayed_measurement_rejects_only_heavy_namespaces() {
 #[test]
 fn a_changed_limit_frees_the_former_accounts_in_slices() {
     let settings = "retention_ms=1 room_rules=/:*:9000000:0";
-    let mut group = Group::configured(FEATURE_LEVEL, settings);
+    let mut group = Group::configured(settings);
     repeat(&mut group, 0..20_000, "publish server / to=room:{n}");
     (0..100).for_each(|_| group.line("tick +10"));
     let change = format!("configure {settings} retention_count=500000");

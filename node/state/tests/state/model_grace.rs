@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use prost::Message;
 use roomcast_proto::command::{Command, command::Body};
-use roomcast_state::{FEATURE_LEVEL, HistoryFrom};
+use roomcast_state::HistoryFrom;
 use roomcast_types::ids::Position;
 
 use crate::group::{Group, reload};
@@ -234,7 +234,7 @@ proptest! {
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let policy = policies[0];
-        let mut group = Group::configured(FEATURE_LEVEL, &policy.text());
+        let mut group = Group::configured(&policy.text());
         group.line(&format!("configure grace_ms={GRACE_MS}"));
         group.ops(&["connect s1 pid=p1 /"]);
         let mut model = Model { group, now_ms: 0, policy, former: Vec::new(), events: Vec::new() };

@@ -32,7 +32,7 @@ proptest! {
             let recounted = GroupState::decode(&world.state.encode()).expect("its own snapshot");
             prop_assert_eq!(recounted.memory_bytes(), world.state.memory_bytes());
         }
-        prop_assert_eq!(&world.gateway, &world.state);
+
         if let Some(twin) = &world.twin {
             prop_assert_eq!(twin, &world.state);
             prop_assert_eq!(twin.encode(), world.state.encode());

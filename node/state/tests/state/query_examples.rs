@@ -1,7 +1,7 @@
 //! Tests the queries whose results the reference model does not predict.
 
 use roomcast_state::queries::{self, Query, RoomUpdate};
-use roomcast_state::{FEATURE_LEVEL, Fate, Revoked};
+use roomcast_state::{Fate, Revoked};
 use roomcast_types::ids::Position;
 use roomcast_types::limits::PAGE_BYTES_MAX;
 
@@ -9,7 +9,7 @@ use crate::group::Group;
 use crate::script::socket_id;
 
 fn group_after(lines: &[&str]) -> Group {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     group.ops(lines);
     group
 }
@@ -96,9 +96,7 @@ fn changes_list_only_the_sockets_and_rooms_that_changed_after_a_position() {
             .map(|it| (it.0, it.1.is_some()))
             .eq([(left, false), (joined, true)])
     );
-    let buckets = queries::ChangedRooms { after }.run(state).unwrap();
-    let changed = ["a", "b"].map(|room| buckets.contains(&queries::room_bucket("/", room)));
-    assert_eq!(changed, [true, false]);
+
     let records = queries::RecentRecords { after, limit: 9 }.run(state);
     let records = Vec::from_iter(records.iter().map(|it| (it.0.socket, it.1.is_some())));
     assert_eq!(records, [(left, false), (joined, true), (joined, false)]);
@@ -171,7 +169,9 @@ fn an_encoded_query_shows_its_cost() {
     }
     assert_eq!(cost(queries::Inhabited), (false, false));
     assert_eq!(
-        cost(queries::ChangedRooms {
+        cost(queries::ChangedMembers {
+            namespace: "/".into(),
+            room: "a".into(),
             after: Position::ZERO
         }),
         (true, false)

@@ -1,7 +1,7 @@
 //! Tests that retention is fair between rooms, and that it reports when a limit cuts into a window.
 
 use prost::Message;
-use roomcast_state::{FEATURE_LEVEL, GroupState, HistoryFrom, OpResult, ReplayPoint};
+use roomcast_state::{GroupState, HistoryFrom, OpResult, ReplayPoint};
 
 use crate::group::Group;
 use crate::script;
@@ -23,7 +23,7 @@ fn a_quiet_room_keeps_its_events_regardless_of_who_fills_the_busy_one() {
     ];
     for limit in ["retention_count=200", "retention_bytes=20000"] {
         for (quiet, busy) in cases {
-            let mut group = Group::configured(FEATURE_LEVEL, limit);
+            let mut group = Group::configured(limit);
             group.ops(&["connect s1 pid=p1 /"]);
             for n in 2..100 {
                 group.ops(&[&format!("connect s{n} pid=p{n} / as=user{n}")]);
@@ -44,7 +44,7 @@ fn a_quiet_room_keeps_its_events_regardless_of_who_fills_the_busy_one() {
 #[test]
 fn a_user_displaces_no_other_events_by_flooding_one_room_or_many() {
     for rooms in [1, 1_000] {
-        let mut group = Group::configured(FEATURE_LEVEL, "retention_count=200");
+        let mut group = Group::configured("retention_count=200");
         group.ops(&["connect s1 pid=p1 / as=eve"]);
         group.ops(&["publish server / to=r0 x"; 20]);
         let first = group.index;
@@ -57,7 +57,7 @@ fn a_user_displaces_no_other_events_by_flooding_one_room_or_many() {
 
 #[test]
 fn removing_a_room_rule_drops_its_events_in_slices() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000 room_rules=/:a:0:9000");
+    let mut group = Group::configured("retention_ms=1000 room_rules=/:a:0:9000");
     for _ in 0..10 {
         group.ops(&["publish server / to=a x"; 500]);
     }
@@ -77,11 +77,7 @@ fn removing_a_room_rule_drops_its_events_in_slices() {
 
 #[test]
 fn a_limit_that_cuts_into_a_window_is_reported() {
-    let mut state = Group::configured(
-        FEATURE_LEVEL,
-        "retention_count=2 keys_max=1 resume_window_ms=1000",
-    )
-    .state;
+    let mut state = Group::configured("retention_count=2 keys_max=1 resume_window_ms=1000").state;
     let mut sequence = 0;
     let mut cuts = |elapsed_ms: u64, key: &str| {
         sequence += 1;
@@ -102,10 +98,8 @@ fn a_limit_that_cuts_into_a_window_is_reported() {
 fn a_flood_of_small_rooms_displaces_no_event_that_a_rule_retains() {
     let rules = "room_rules=/:gauge:0:1,/:inbox:9000000:0";
     for wait in ["tick", "tick +1000"] {
-        let mut group = Group::configured(
-            FEATURE_LEVEL,
-            &format!("retention_ms=1000 retention_count=200 {rules}"),
-        );
+        let mut group =
+            Group::configured(&format!("retention_ms=1000 retention_count=200 {rules}"));
         group.ops(&["publish server / to=gauge x"]);
         group.ops(&["publish server / to=inbox x"; 40]);
         group.line(wait);
@@ -119,7 +113,7 @@ fn a_flood_of_small_rooms_displaces_no_event_that_a_rule_retains() {
 #[test]
 fn a_join_still_gets_a_last_value_that_is_displaced_at_once() {
     let settings = "room_rules=/:gauge:0:1 retention_min_ms=120000";
-    let mut group = Group::configured(FEATURE_LEVEL, settings);
+    let mut group = Group::configured(settings);
     group.ops(&["publish server / to=gauge x"]);
     group.line("tick +600000");
     let join = ["connect s1 pid=p1 /", "join s1#1 gauge last=1"];
@@ -139,7 +133,7 @@ fn a_join_still_gets_a_last_value_that_is_displaced_at_once() {
 
 #[test]
 fn deleting_a_last_value_frees_its_room() {
-    let mut group = Group::configured(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+    let mut group = Group::configured("room_rules=/:gauge:0:1");
     group.ops(&["publish server / to=gauge x"]);
     let delete = format!("delete / 7:{}.0", group.index);
     group.line("tick +600000");
@@ -149,10 +143,8 @@ fn deleting_a_last_value_frees_its_room() {
 
 #[test]
 fn a_last_value_does_not_make_sessions_remember_every_room() {
-    let mut group = Group::configured(
-        FEATURE_LEVEL,
-        "retention_ms=1000 lifecycle_records=0 room_rules=/:gauge:0:1",
-    );
+    let mut group =
+        Group::configured("retention_ms=1000 lifecycle_records=0 room_rules=/:gauge:0:1");
     group.ops(&[
         "connect s1 pid=p1 / rooms=gauge",
         "publish server / to=gauge x",
@@ -180,10 +172,10 @@ fn an_upgrade_ends_the_early_drops_that_nobody_has_asked_for() {
         ("retention_overrides=/:7200000:1000", false),
     ];
     for (settings, survives) in cases {
-        let mut group = Group::configured(10, settings);
+        let mut group = Group::replaying(10, settings);
         group.ops(&["publish server / to=a x"]);
         let mut without_upgrade = group.clone();
-        group.line(&format!("level {FEATURE_LEVEL}"));
+        group.raise();
         for group in [&mut group, &mut without_upgrade] {
             group.line(&format!("tick +{HOUR_MS}"));
         }

@@ -1,6 +1,6 @@
 //! Tests that other rooms cannot break what a room rule promises.
 
-use roomcast_state::{FEATURE_LEVEL, HistoryFrom};
+use roomcast_state::HistoryFrom;
 use roomcast_types::ids::Position;
 
 use crate::group::{Group, reload};
@@ -26,15 +26,15 @@ fn retained(group: &Group, room: &str) -> usize {
 }
 
 /// Returns a group that protects 100 events, and has 40 in an inbox.
-fn with_inbox(level: u32, settings: &str) -> Group {
-    let mut group = Group::configured(level, &format!("retention_count=400 {settings}"));
+fn with_inbox(settings: &str) -> Group {
+    let mut group = Group::configured(&format!("retention_count=400 {settings}"));
     publish(&mut group, 40, |_| "inbox".into());
     group
 }
 
 #[test]
 fn a_burst_of_gauge_values_evicts_nothing_that_a_rule_covers() {
-    let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX},/:gauge*:0:1"));
+    let mut group = with_inbox(&format!("{INBOX},/:gauge*:0:1"));
     publish(&mut group, 1_000, |n| format!("gauge{}", n % 50));
     assert_eq!(retained(&group, "inbox"), 40);
 }
@@ -42,7 +42,7 @@ fn a_burst_of_gauge_values_evicts_nothing_that_a_rule_covers() {
 #[test]
 fn an_event_loses_its_protection_when_it_is_displaced_or_its_time_ends() {
     for (rule, wait) in [("0:1", 0), ("0:1", 600_000), ("1000:0", 1_000)] {
-        let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX},/:gauge*:{rule}"));
+        let mut group = with_inbox(&format!("{INBOX},/:gauge*:{rule}"));
         for _ in 0..3 {
             publish(&mut group, 50, |n| format!("gauge{n}"));
             flood(&mut group);
@@ -54,27 +54,31 @@ fn an_event_loses_its_protection_when_it_is_displaced_or_its_time_ends() {
 }
 
 #[test]
-fn protection_follows_changed_rules_and_an_upgrade() {
-    let (gauges, only_inbox) = (
-        format!("{INBOX},/:gauge*:0:1"),
-        format!("configure {INBOX}"),
-    );
-    for (level, rules, change) in [
-        (FEATURE_LEVEL, "", &*only_inbox),
-        (FEATURE_LEVEL, "room_rules=/:*:9000000:0", &*only_inbox),
-        (8, &*gauges, "level 9"),
-    ] {
-        let mut group = with_inbox(level, rules);
+fn protection_follows_changed_rules() {
+    for rules in ["", "room_rules=/:*:9000000:0"] {
+        let mut group = with_inbox(rules);
         publish(&mut group, 350, |n| format!("gauge{}", n % 50));
-        group.line(change);
+        group.line(&format!("configure {INBOX}"));
         flood(&mut group);
         assert_eq!(retained(&group, "inbox"), 40, "{rules}");
     }
 }
 
 #[test]
+fn a_raise_takes_the_protection_from_displaced_events() {
+    let mut group = Group::replaying(8, &format!("retention_count=400 {INBOX},/:gauge*:0:1"));
+    group.ops(&["publish server / to=inbox x"; 40]);
+    for n in 0..350 {
+        group.ops(&[&format!("publish server / to=gauge{} x", n % 50)]);
+    }
+    group.raise();
+    flood(&mut group);
+    assert_eq!(retained(&group, "inbox"), 40);
+}
+
+#[test]
 fn a_value_is_protected_again_after_its_successor_is_deleted() {
-    let mut group = with_inbox(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+    let mut group = with_inbox("room_rules=/:gauge:0:1");
     publish(&mut group, 2, |_| "gauge".into());
     let delete = format!("delete / 7:{}.1", group.index);
     publish(&mut group, 300, |n| format!("job{n}"));
@@ -86,7 +90,7 @@ fn a_value_is_protected_again_after_its_successor_is_deleted() {
 #[test]
 fn the_notice_of_a_deletion_neither_replaces_a_last_value_nor_keeps_its_room() {
     for (deleted, kept) in [(&[0][..], &[1][..]), (&[1], &[0]), (&[0, 1], &[])] {
-        let mut group = Group::configured(FEATURE_LEVEL, "room_rules=/:gauge:0:1");
+        let mut group = Group::configured("room_rules=/:gauge:0:1");
         publish(&mut group, 2, |_| "gauge".into());
         let index = group.index;
         for op in deleted {
@@ -105,7 +109,7 @@ fn the_notice_of_a_deletion_neither_replaces_a_last_value_nor_keeps_its_room() {
 
 #[test]
 fn rules_can_use_a_quarter_of_both_limits_at_once() {
-    let mut group = with_inbox(FEATURE_LEVEL, &format!("{INBOX} retention_bytes=400000"));
+    let mut group = with_inbox(&format!("{INBOX} retention_bytes=400000"));
     group.ops(&[&format!("publish server / to=inbox {}", "x".repeat(90_000))]);
     flood(&mut group);
     assert_eq!(retained(&group, "inbox"), 41);
@@ -125,7 +129,7 @@ fn expire(group: &mut Group) {
 
 #[test]
 fn other_rooms_that_expire_cause_no_gap_in_a_room_with_a_rule() {
-    let mut group = Group::configured(FEATURE_LEVEL, INBOX);
+    let mut group = Group::configured(INBOX);
     publish(&mut group, 1, |_| "inbox-old".into());
     expire(&mut group);
     publish(&mut group, 10_500, |n| format!("order{n}"));
@@ -139,7 +143,7 @@ fn other_rooms_that_expire_cause_no_gap_in_a_room_with_a_rule() {
 fn changed_rules_neither_hide_nor_invent_gaps_of_forgotten_rooms_and_namespaces() {
     for (rooms, namespaces) in [(10_500, 0), (1, 100)] {
         let rules = format!("{INBOX},/:a*:1000:0");
-        let mut group = Group::configured(FEATURE_LEVEL, &format!("{rules},/:ab*:1000:0"));
+        let mut group = Group::configured(&format!("{rules},/:ab*:1000:0"));
         publish(&mut group, rooms, |n| format!("ab{n}"));
         expire(&mut group);
         for n in 0..namespaces {
@@ -160,7 +164,7 @@ fn changed_rules_neither_hide_nor_invent_gaps_of_forgotten_rooms_and_namespaces(
 
 #[test]
 fn a_namespace_that_is_deleted_while_a_rule_is_added_keeps_its_gaps() {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     for n in 0..64 {
         group.ops(&[&format!("publish server /{n} to=inbox x")]);
     }
@@ -175,7 +179,7 @@ fn a_namespace_that_is_deleted_while_a_rule_is_added_keeps_its_gaps() {
 
 #[test]
 fn removing_a_less_specific_rule_causes_no_gap_in_the_rooms_of_another() {
-    let mut group = Group::configured(FEATURE_LEVEL, &format!("{INBOX},/*:*:1000:0"));
+    let mut group = Group::configured(&format!("{INBOX},/*:*:1000:0"));
     publish(&mut group, 10_500, |n| format!("order{n}"));
     expire(&mut group);
     group.line(&format!("configure {INBOX}"));
@@ -184,7 +188,7 @@ fn removing_a_less_specific_rule_causes_no_gap_in_the_rooms_of_another() {
 
 #[test]
 fn publishers_that_take_turns_in_a_room_pay_for_their_shares_once() {
-    let mut group = Group::configured(FEATURE_LEVEL, INBOX);
+    let mut group = Group::configured(INBOX);
     for n in 1..=8 {
         group.ops(&[&format!("connect s{n} pid=p{n} / as=user{n}")]);
     }
@@ -207,23 +211,21 @@ fn assert_linear(mut step: impl FnMut()) {
 
 #[test]
 fn deleting_a_last_value_does_not_visit_the_values_that_were_deleted_before() {
-    let with_gauge = |level: u32, rule: &str| {
-        let mut group = Group::configured(level, &format!("room_rules=/:gauge:{rule}"));
+    let with_gauge = |rule: &str| {
+        let mut group = Group::configured(&format!("room_rules=/:gauge:{rule}"));
         publish(&mut group, 1, |_| "gauge".into());
         group.line("tick +600000");
         group
     };
-    for level in [8, FEATURE_LEVEL] {
-        let mut group = with_gauge(level, "9000000:1");
-        publish(&mut group, 1_000, |_| "gauge".into());
-        let (first, mut left) = (group.index - 9, 1_000_u64);
-        assert_linear(|| {
-            left -= 1;
-            group.ops(&[&format!("delete / 7:{}.{}", first + left / 100, left % 100)]);
-        });
-        assert_eq!(retained(&group, "gauge"), 1);
-    }
-    let mut group = with_gauge(FEATURE_LEVEL, "0:1");
+    let mut group = with_gauge("9000000:1");
+    publish(&mut group, 1_000, |_| "gauge".into());
+    let (first, mut left) = (group.index - 9, 1_000_u64);
+    assert_linear(|| {
+        left -= 1;
+        group.ops(&[&format!("delete / 7:{}.{}", first + left / 100, left % 100)]);
+    });
+    assert_eq!(retained(&group, "gauge"), 1);
+    let mut group = with_gauge("0:1");
     assert_linear(|| {
         let delete = format!("delete / 7:{}.0", group.index + 1);
         group.ops(&["publish server / to=gauge x"]);

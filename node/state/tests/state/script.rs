@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use roomcast_proto::command::{self, command::Body, op::Kind};
-use roomcast_state::COMMAND_VERSION;
+use roomcast_state::{COMMAND_VERSION, FEATURE_LEVEL};
 use roomcast_types::ids::{Position, SocketId};
 
 /// The id that a transcript calls `s<number>`.
@@ -483,7 +483,7 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
             table: words
                 .number("groups")
                 .map_or(Vec::new(), roomcast_state::default_table),
-            feature_level: words.number("level").unwrap_or(1),
+            feature_level: words.number("level").unwrap_or(FEATURE_LEVEL),
             sweep_sessions_max: 0,
             settings: Some(settings(&mut words)),
         })),

@@ -8,7 +8,7 @@ use roomcast_state::queries::{
     ActiveTopics, ChangedMembers, NamespaceChanges, Query, RoomChanges, RoomUpdate, RosterChanges,
     RosterMember, Stream, StreamActivity, StreamFrom, WatchedRooms,
 };
-use roomcast_state::{FEATURE_LEVEL, FollowPage, GroupState};
+use roomcast_state::{FollowPage, GroupState};
 use roomcast_types::ids::{Position, SocketId};
 
 use crate::group::Group;
@@ -153,7 +153,7 @@ proptest! {
 /// Returns a group in which the socket of `/quiet` and then each socket of `/storm`, alone in its
 /// room, have changed their status after the returned position.
 fn storm(rooms: u8) -> (Group, Position, WatchedRooms) {
-    let mut group = Group::configured(FEATURE_LEVEL, "");
+    let mut group = Group::configured("");
     let namespace = |number| if number == 1 { "/quiet" } else { "/storm" };
     let names = Vec::from_iter((1..=rooms + 1).map(|number| (number, format!("r{number}"))));
     for (number, room) in &names {
@@ -229,7 +229,7 @@ fn only_the_streams_of_an_events_rooms_are_active_unless_their_namespace_floods(
     let streams = [stream("/a", "r0"), stream("/a", "idle"), stream("/b", "r0")];
     let rooms = Vec::from_iter((0..1_000).map(|number| format!("r{number}"))).join(",");
     for (events, expected) in [(1, [true, false, false]), (20, [true, true, false])] {
-        let mut group = Group::configured(FEATURE_LEVEL, "");
+        let mut group = Group::configured("");
         let after = group.state.position();
         group.ops(&vec![&*format!("publish server /a to={rooms} x"); events]);
         let activity = active_topics(after, &["/a", "/b"]).run(&group.state);

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use allocation_counter::measure;
 use roomcast_proto::command::op::Kind;
-use roomcast_state::{FEATURE_LEVEL, GroupState};
+use roomcast_state::GroupState;
 
 use crate::group::Group;
 use crate::script::operation;
@@ -14,7 +14,7 @@ const RULE: &str = "retention_ms=1 room_rules=/*:inbox*:604800000:0";
 /// Spreads events over rooms and namespaces, and lets a rule extend them if there is one.
 fn filled(settings: &str, events: usize, rooms: usize, namespaces: usize) -> Group {
     let limits = "retention_count=40000000 retention_bytes=8000000000";
-    let mut group = Group::configured(FEATURE_LEVEL, &format!("{limits} {settings}"));
+    let mut group = Group::configured(&format!("{limits} {settings}"));
     let template = operation("publish server / x");
     for first in (0..events).step_by(500) {
         group.batch(Vec::from_iter((first..first + 500).map(|n| {

@@ -3,9 +3,7 @@
 
 use bytes::Bytes;
 use roomcast_proto::command::{self, op::Kind};
-use roomcast_state::{
-    Effect, FEATURE_LEVEL, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict,
-};
+use roomcast_state::{Effect, GroupState, MembersQuery, OpResult, ResumeRefusal, Verdict};
 use roomcast_types::ids::SocketId;
 
 use crate::group::{Group, reload};
@@ -69,25 +67,15 @@ fn count_marked_connected(state: &GroupState) -> usize {
 
 #[test]
 fn a_detach_and_the_expiry_after_it_take_many_entries() {
-    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured("resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     drain(&mut group, "detach 10", 400, count_marked_connected);
     drain(&mut group, "tick +1000", 400, |it| it.sessions().count());
 }
 
 #[test]
-fn below_the_level_of_slices_one_entry_does_everything() {
-    let mut group = Group::configured(7, "resume_window_ms=1000");
-    each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
-    group.line("detach 10");
-    assert_eq!(count_marked_connected(&group.state), 0);
-    group.line("tick +1000");
-    assert_eq!(group.state.sessions().count(), 0);
-}
-
-#[test]
 fn sessions_are_shown_as_away_from_the_detach_on() {
-    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured("resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     let before = group.state.position();
     group.line("detach 10");
@@ -110,7 +98,7 @@ fn sessions_are_shown_as_away_from_the_detach_on() {
 
 #[test]
 fn events_and_keys_expire_in_slices() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000 key_window_ms=2000");
+    let mut group = Group::configured("retention_ms=1000 key_window_ms=2000");
     each(&mut group, 3 * SLICE_MAX, |number| {
         Kind::Publish(command::Publish {
             namespace: "/".to_owned(),
@@ -124,7 +112,7 @@ fn events_and_keys_expire_in_slices() {
 
 #[test]
 fn a_report_releases_resumed_sessions_in_slices() {
-    let mut group = Group::configured(FEATURE_LEVEL, "resume_window_ms=1000");
+    let mut group = Group::configured("resume_window_ms=1000");
     each(&mut group, SESSIONS, |n| Kind::Connect(connect(n)));
     let results = each(&mut group, SESSIONS, resume);
     let is_recovered = |it| matches!(it, OpResult::Resume(Verdict::Recovered { .. }));
@@ -141,7 +129,7 @@ fn a_report_releases_resumed_sessions_in_slices() {
 
 /// Returns a group in which 100 subscribers have each pinned 199 events.
 fn group_with_pins() -> Group {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_ms=1000");
+    let mut group = Group::configured("retention_ms=1000");
     each(&mut group, 100, |number| {
         Kind::Connect(command::Connect {
             subscriber: Some(number.to_string()),
@@ -246,8 +234,8 @@ fn publish(rooms: Vec<String>) -> command::Publish {
 }
 
 /// Returns a group in which one user has 100 sessions, each in 1,000 rooms.
-fn group_with_large_sessions(level: u32) -> Group {
-    let mut group = Group::configured(level, "resume_window_ms=1000");
+fn group_with_large_sessions() -> Group {
+    let mut group = Group::configured("resume_window_ms=1000");
     each(&mut group, 100, |number| {
         Kind::Connect(command::Connect {
             identity: Some("ada".to_owned()),
@@ -290,7 +278,7 @@ fn a_batch_that_ends_many_memberships_continues_in_later_entries() {
         }),
         close: false,
     }));
-    let full = group_with_large_sessions(FEATURE_LEVEL);
+    let full = group_with_large_sessions();
     for mut ops in [disconnects(), vec![kick], vec![revocation()]] {
         ops.push(op(Kind::Publish(publish(Vec::new()))));
         let (mut group, mut done) = (full.clone(), 0);
@@ -323,15 +311,8 @@ fn a_batch_that_ends_many_memberships_continues_in_later_entries() {
 }
 
 #[test]
-fn below_level_9_no_batch_is_suspended() {
-    let mut group = group_with_large_sessions(8);
-    group.entry(&disconnects());
-    assert_eq!(group.state.sessions().count(), 0);
-}
-
-#[test]
 fn a_revocation_stops_all_deliveries_at_once_and_outlives_its_node() {
-    let mut group = group_with_large_sessions(FEATURE_LEVEL);
+    let mut group = group_with_large_sessions();
     let effects = group.entry(&[revocation()]);
     let revoked = effects
         .iter()
@@ -344,8 +325,11 @@ fn a_revocation_stops_all_deliveries_at_once_and_outlives_its_node() {
 
 #[test]
 fn changed_limits_evict_the_same_events_and_keys_in_slices() {
-    let retained = [8, FEATURE_LEVEL].map(|level| {
-        let mut group = Group::configured(level, "retention_count=6000");
+    let retained = [false, true].map(|is_sliced| {
+        let mut group = match is_sliced {
+            true => Group::configured("retention_count=6000"),
+            false => Group::replaying(8, "retention_count=6000"),
+        };
         each(&mut group, 6_000, |number| {
             Kind::Publish(command::Publish {
                 key: Some(number.to_string()),
@@ -356,7 +340,8 @@ fn changed_limits_evict_the_same_events_and_keys_in_slices() {
         let count = |group: &Group| group.state.counts().events + group.state.counts().keys;
         group.line("configure retention_count=60000");
         group.line("configure retention_count=500 retention_bytes=100000 keys_max=10");
-        assert_eq!(count(&group) == 12_000, level > 8);
+        assert_eq!(count(&group) == 12_000, is_sliced);
+        group.raise();
         for _ in 0..20 {
             let before = count(&group);
             reload(&mut group);
@@ -387,7 +372,7 @@ fn the_events_that_a_large_publish_evicts_are_pinned_in_slices() {
 
 #[test]
 fn the_events_of_an_ended_subscriber_are_dropped_in_slices() {
-    let mut group = Group::configured(FEATURE_LEVEL, "retention_count=1");
+    let mut group = Group::configured("retention_count=1");
     let subscriber = command::Connect {
         subscriber: Some("mail".to_owned()),
         rooms: rooms(1),

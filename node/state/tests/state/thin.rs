@@ -249,8 +249,16 @@ fn check_sizes(local: &mut LocalState, known: &BTreeSet<SocketId>, reported: &mu
     assert_eq!(*reported, expected);
 }
 
-/// Runs a log through a replica and a gateway that becomes thin after entry `thin_from`.
-fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
+/// Returns a gateway's state after its first page.
+pub(crate) fn started(state: &GroupState) -> LocalState {
+    let mut local = LocalState::default();
+    let page = Page::decode(&Page::encode_start(state, Vec::new())).expect("a valid page");
+    local.apply_page(page).expect("a first page");
+    local
+}
+
+/// Runs a log through a replica and a gateway that starts after its first entry.
+fn compare(log: &[Bytes], node: NodeId) {
     let (mut replica, mut sockets) = (Replica::default(), Sockets::default());
     let mut gateway: Option<Gateway> = None;
     let (mut known, mut sizes) = (BTreeSet::new(), Sizes::new());
@@ -269,8 +277,8 @@ fn compare(log: &[Bytes], node: NodeId, thin_from: usize) {
             sockets.follow(effect, index);
         }
         let Some(gateway) = &mut gateway else {
-            let local = LocalState::thin_part(&replica.state, node);
-            gateway = (index as usize >= thin_from).then_some(Gateway { node, local });
+            let local = started(&replica.state);
+            gateway = Some(Gateway { node, local });
             continue;
         };
         let page = replica.page(node, index - 1).expect("a retained update");
@@ -424,7 +432,7 @@ macro_rules! each_query {
                 now_ms: 0,
             },
         );
-        $check(state, &ChangedRooms { after });
+
         let mut watched = WatchedRooms::default();
         for bucket in WatchedRooms::buckets(NAMESPACES[0], ROOMS[0]) {
             watched.set(bucket, true);
@@ -447,33 +455,6 @@ macro_rules! each_query {
     }};
 }
 
-fn check_changed_rooms(before: &GroupState, now: &GroupState) {
-    let after = before.position();
-    let Some(buckets) = (queries::ChangedRooms { after }).run(now) else {
-        return;
-    };
-    for session in before.sessions().chain(now.sessions()) {
-        for room in session.rooms() {
-            let all = queries::RoomChanges {
-                namespace: session.namespace.clone(),
-                room: room.to_string(),
-                after: None,
-            };
-            let members = |state| match all.run(state) {
-                queries::RoomUpdate::All(mut members) => {
-                    // A takeover changes only this time, and no diff reports that.
-                    members.iter_mut().for_each(|it| it.member.since_ms = 0);
-                    members
-                }
-                changes => panic!("{changes:?}"),
-            };
-            if !buckets.contains(&queries::room_bucket(&session.namespace, room)) {
-                assert_eq!(members(before), members(now), "{room}");
-            }
-        }
-    }
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 256, ..ProptestConfig::default() })]
 
@@ -481,9 +462,8 @@ proptest! {
     fn a_thin_gateway_gets_exactly_its_effects_and_its_sessions(
         steps in prop::collection::vec(step(), 1..80),
         node in 1..3u64,
-        thin_from in 1..30usize,
     ) {
-        compare(&log_of(&steps), node, thin_from);
+        compare(&log_of(&steps), node);
     }
 
     #[test]
@@ -497,17 +477,7 @@ proptest! {
         each_query!(&world.state, after, check_query);
     }
 
-    #[test]
-    fn the_changed_rooms_include_every_room_whose_members_differ(
-        earlier in prop::collection::vec(step(), 1..60),
-        later in prop::collection::vec(step(), 1..6),
-    ) {
-        let mut world = World::new();
-        earlier.iter().for_each(|step| world.step(step));
-        let before = world.state.clone();
-        later.iter().for_each(|step| world.step(step));
-        check_changed_rooms(&before, &world.state);
-    }
+
 }
 
 fn sample_log() -> Vec<Bytes> {
@@ -528,7 +498,7 @@ fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
         "publish server / request=77 [2]",
     ];
     let log = [
-        ("found epoch=7 level=9", &[][..]),
+        ("found epoch=7", &[][..]),
         ("register 10 node=1 address=h:1", &[]),
         ("register 20 node=2 address=h:2", &[]),
         ("batch 10 1", &["connect s1 pid=p1 / name=mail"]),
@@ -537,15 +507,15 @@ fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
         ("batch 20 1", &operations),
     ];
     let log = log.map(|(line, ops)| entry(line, ops));
-    compare(&log, 1, 1);
-    compare(&log, 2, 1);
+    compare(&log, 1);
+    compare(&log, 2);
 }
 
 #[test]
 fn a_gateway_follows_its_sessions_through_a_fence_and_a_purge() {
     let connects = ["connect s1 pid=p1 /a", "connect s2 /a recovery=off"];
     let log = [
-        ("found epoch=7 level=9", &[][..]),
+        ("found epoch=7", &[][..]),
         ("register 10 node=1 address=h:1", &[]),
         ("register 20 node=2 address=h:2", &[]),
         ("batch 10 1", &connects),
@@ -556,8 +526,8 @@ fn a_gateway_follows_its_sessions_through_a_fence_and_a_purge() {
         ("batch 20 3", &["fence close /a", "fence purge /a"]),
     ];
     let log = log.map(|(line, ops)| entry(line, ops));
-    compare(&log, 1, 1);
-    compare(&log, 2, 1);
+    compare(&log, 1);
+    compare(&log, 2);
 }
 
 fn tick(elapsed_us: u64) -> Bytes {
@@ -684,22 +654,24 @@ fn fuzz_pages_for_a_thin_gateway() {
     let mut replica = Replica::default();
     let mut pages = Vec::new();
     for (entry, index) in sample_log().iter().zip(0..) {
-        let before = replica.state.clone();
         replica.apply(entry);
-        pages.extend(replica.page(2, index).map(|page| (before, page)));
+        match index {
+            0 => pages.push(Page::encode_start(&replica.state, Vec::new())),
+            _ => pages.extend(replica.page(2, index)),
+        }
     }
-    pages.push((
-        GroupState::new(),
-        Page::encode_start(&replica.state, Vec::new()),
-    ));
+    pages.push(Page::encode_start(&replica.state, Vec::new()));
     fuzz::run(1500, |mutator| {
         let at = mutator.below(pages.len());
-        let mut local = LocalState::thin_part(&pages[at].0, 2);
+        let mut local = LocalState::default();
+        for page in &pages[..at] {
+            local.apply_page(Page::decode(page).expect("a valid page"));
+        }
         let page = match mutator.one_in(4) {
-            true => mutator.bytes(&pages[at].1),
-            false => mutator.varint(&pages[at].1),
+            true => mutator.bytes(&pages[at]),
+            false => mutator.varint(&pages[at]),
         };
-        let later = pages[at + 1..].iter().take(5).map(|it| it.1.clone());
+        let later = pages[at + 1..].iter().take(5).cloned();
         let all = [page.into()].into_iter().chain(later);
         let applied = all.map(|page| local.apply_page(Page::decode(&page).ok()?));
         applied.collect::<Vec<_>>()[0].is_some()
@@ -732,8 +704,8 @@ fn a_gateway_keeps_the_copy_of_a_departed_session_for_thirty_seconds() {
         entry("batch 20 1", &["resume p1 /"]),
     ] {
         let mut replica = Replica::default();
-        replica.apply(&entry("found epoch=7 level=9 +5000", &[]));
-        let local = LocalState::thin_part(&replica.state, 1);
+        replica.apply(&entry("found epoch=7 +5000", &[]));
+        let local = started(&replica.state);
         let mut gateway = Gateway { node: 1, local };
         for (entry, is_held) in [
             (entry("register 10 node=1 address=h:1", &[]), false),
@@ -761,24 +733,19 @@ fn a_join_of_many_sockets_sends_each_name_only_a_few_times() {
         Vec::from_iter((1..=sockets).map(|number| format!("connect s{number} pid=p{number} /")));
     let rooms = Vec::from_iter((0..50).map(|number| format!("{number:0name_bytes$}")));
     let join = format!("sockets-join / {}", rooms.join(" "));
-    let page_bytes = [9, 10].map(|level| {
-        let log = [
-            entry(&format!("found epoch=7 level={level} +5000"), &[]),
-            entry("register 10 node=1 address=h:1", &[]),
-            entry(
-                "batch 10 1",
-                &Vec::from_iter(connects.iter().map(String::as_str)),
-            ),
-            entry("batch 10 2", &[&join]),
-        ];
-        compare(&log, 1, 0);
-        let mut replica = Replica::default();
-        log.iter().for_each(|entry| drop(replica.apply(entry)));
-        replica.page(1, 3).expect("no gap").len() / sockets / rooms.len()
-    });
-    // A gateway of level 9 needs every name in full.
-    assert!(
-        page_bytes[0] > 2 * name_bytes && page_bytes[1] < 16,
-        "{page_bytes:?}"
-    );
+
+    let log = [
+        entry("found epoch=7 +5000", &[]),
+        entry("register 10 node=1 address=h:1", &[]),
+        entry(
+            "batch 10 1",
+            &Vec::from_iter(connects.iter().map(String::as_str)),
+        ),
+        entry("batch 10 2", &[&join]),
+    ];
+    compare(&log, 1);
+    let mut replica = Replica::default();
+    log.iter().for_each(|entry| drop(replica.apply(entry)));
+    let page_bytes = replica.page(1, 3).expect("no gap").len();
+    assert!(page_bytes / sockets / rooms.len() < 16, "{page_bytes}");
 }

@@ -14,7 +14,17 @@ const REWRITE: &str = "ROOMCAST_REWRITE_TRANSCRIPTS";
 
 #[test]
 fn transcripts_match_their_expected_output() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/state");
+    check("testdata/state", std::env::var_os(REWRITE).is_some());
+}
+
+/// These show what stored logs contain, so their output is never rewritten.
+#[test]
+fn transcripts_of_old_levels_match_their_released_output() {
+    check("testdata/replay/transcripts", false);
+}
+
+fn check(folder: &str, rewrites: bool) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let mut paths: Vec<_> = fs::read_dir(&directory)
         .expect("testdata is in the repository")
         .map(|entry| entry.expect("readable").path())
@@ -27,7 +37,7 @@ fn transcripts_match_their_expected_output() {
         if got == written {
             continue;
         }
-        if std::env::var_os(REWRITE).is_some() {
+        if rewrites {
             fs::write(&path, got).expect("writable");
             continue;
         }
@@ -35,15 +45,12 @@ fn transcripts_match_their_expected_output() {
             .lines()
             .zip(written.lines())
             .find(|(got, written)| got != written);
-        panic!(
-            "{}: {differs:?}; {REWRITE}=1 rewrites\n{got}",
-            path.display()
-        );
+        panic!("{}: {differs:?}\n{got}", path.display());
     }
 }
 
-/// Returns the text with all output after `>` recomputed. The state also round-trips through a
-/// snapshot after each command.
+/// Returns the text with all output after `>` recomputed. A state of a served level also
+/// round-trips through a snapshot after each command.
 fn run(text: &str) -> String {
     let lines: Vec<&str> = text.lines().filter(|line| !line.starts_with('>')).collect();
     let mut state = GroupState::new();
@@ -70,7 +77,7 @@ fn run(text: &str) -> String {
         if let Some(shared_through) = line.strip_prefix("restore through=") {
             state.begin_restored_log(shared_through.parse().expect("an index"), wall_ms);
             index += 1;
-            out += &format!("> @{index}, snapshot format {}\n", state.encode()[4]);
+            out += &format!("> @{index}\n");
             continue;
         }
         let mut command = script::command(line, &lines[first + 1..at])
@@ -89,9 +96,11 @@ fn run(text: &str) -> String {
             Err(error) => out += &format!("> stops: {error}\n"),
         }
         assert_eq!(state.check_since(&before), Ok(()), "after: {line}");
-        let restored = GroupState::decode(&state.encode()).expect("its own snapshot");
-        assert_eq!(restored, state, "after: {line}");
-        state = restored;
+        if state.is_served() {
+            let restored = GroupState::decode(&state.encode()).expect("its own snapshot");
+            assert_eq!(restored, state, "after: {line}");
+            state = restored;
+        }
     }
     out
 }

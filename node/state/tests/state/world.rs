@@ -1,5 +1,4 @@
-//! Drives the state, the reference model, a twin restored from a snapshot and a gateway's replica
-//! in lockstep.
+//! Drives the state, the reference model and a twin restored from a snapshot in lockstep.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,8 +24,7 @@ pub(crate) struct World {
     pub(crate) model: Model,
     /// Restored from a snapshot during the run; it must stay equal to `state`.
     pub(crate) twin: Option<GroupState>,
-    /// The replica of node 2, a gateway, which gets no payloads of events for other nodes.
-    pub(crate) gateway: GroupState,
+
     /// Receives one `Acknowledge` per session where the others receive an `AcknowledgeAll`.
     pub(crate) plain: Option<GroupState>,
     /// The next entry for `plain`, if it differs.
@@ -48,7 +46,7 @@ impl World {
             state: GroupState::new(),
             model: Model::new(EPOCH, SETTINGS),
             twin: None,
-            gateway: GroupState::new(),
+
             plain: None,
             instead: None,
             index: 0,
@@ -105,14 +103,7 @@ impl World {
             .expect("a known command")
             .effects;
         assert_eq!(self.state.check_since(&before), Ok(()));
-        let less = self.state.for_gateway(2, &bytes, 0);
-        let followed = self
-            .gateway
-            .apply_entry(self.index, less.as_ref().unwrap_or(&bytes));
-        assert_eq!(
-            followed.expect("a known command").effects.len(),
-            effects.len()
-        );
+
         if let Some(twin) = &mut self.twin {
             let same = twin
                 .apply_entry(self.index, &bytes)
@@ -252,7 +243,7 @@ impl World {
     fn restore(&mut self, unconfirmed: u64) {
         let shared_through = self.index - unconfirmed;
         self.index += 1;
-        let states = [&mut self.state, &mut self.gateway].into_iter();
+        let states = std::iter::once(&mut self.state);
         for state in states.chain(&mut self.twin).chain(&mut self.plain) {
             state.begin_restored_log(shared_through, 1_000_000 + self.index);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::format::wire_struct;
-use crate::group::GroupState;
+use crate::group::StateView;
 
 /// The size of a group's state, for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,13 +47,12 @@ pub struct NamespaceCounts {
 
 wire_struct! { NamespaceCounts { name, connected, away, rooms, events, event_bytes } }
 
-/// Lists each namespace's size, its memory in bytes and its number of durable subscribers. Replicas
-/// know this query from feature level 9.
+/// Lists each namespace's size, its memory in bytes and its number of durable subscribers.
 #[derive(Debug, Clone, Copy)]
 pub struct NamespaceUsage;
 
 impl NamespaceUsage {
-    pub(super) fn read(self, state: &GroupState) -> Vec<(NamespaceCounts, u64, usize)> {
+    pub(super) fn read(self, state: &StateView) -> Vec<(NamespaceCounts, u64, usize)> {
         let all = state.namespace_counts().zip(state.namespaces.iter());
         all.map(|(counts, it)| {
             (
@@ -66,7 +65,7 @@ impl NamespaceUsage {
     }
 }
 
-impl GroupState {
+impl StateView {
     /// Returns the size of the state.
     #[must_use]
     pub fn counts(&self) -> Counts {

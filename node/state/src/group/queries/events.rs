@@ -6,7 +6,7 @@ use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
 use crate::format::{wire_enum, wire_struct};
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::group::publish::HANDLER_MARK;
 use crate::group::replay::{
     FollowCursor, FollowItem, FollowPage, FollowQuery, HistoryFrom, HistoryPage, Owed, merge_tracks,
@@ -35,7 +35,7 @@ pub enum Fate {
     Elsewhere,
 }
 
-impl GroupState {
+impl StateView {
     /// Returns the position of the latest event, dropped or not, in any existing namespace.
     #[must_use]
     pub fn last_event(&self) -> Position {
@@ -151,9 +151,9 @@ pub struct Replay {
 pub struct ReplayPage {
     /// The session, whose past memberships decide which events exclude it.
     pub session: Arc<Session>,
-    /// See [`GroupState::owed`].
+    /// See [`StateView::owed`].
     pub pending: Owed,
-    /// Set if a join directly after `after` replays events; see [`GroupState::join_replay_page`].
+    /// Set if a join directly after `after` replays events; see [`StateView::join_replay_page`].
     pub of_join: Option<Owed>,
 }
 
@@ -161,7 +161,7 @@ wire_struct! { Replay { socket, generation, after, within } }
 wire_struct! { ReplayPage { session, pending, of_join } }
 
 impl Replay {
-    pub(super) fn read(self, state: &GroupState) -> Option<ReplayPage> {
+    pub(super) fn read(self, state: &StateView) -> Option<ReplayPage> {
         let limit = limits::REPLAY_PAGE_EVENTS;
         let pending = state.owed(&self.socket, self.generation, self.after, limit)?;
         let session = Arc::clone(state.sessions.get(&self.socket)?);
@@ -177,7 +177,7 @@ impl Replay {
     }
 }
 
-/// Finds a retained or pinned event. Replicas know this query from feature level 10.
+/// Finds a retained or pinned event.
 #[derive(Debug, Clone)]
 pub struct FindEvent {
     pub namespace: Arc<str>,
@@ -198,7 +198,7 @@ wire_struct! { FindEvent { namespace, position } }
 wire_struct! { FoundEvent { rooms, is_deleted, is_announced } }
 
 impl FindEvent {
-    pub(super) fn read(&self, state: &GroupState) -> Option<FoundEvent> {
+    pub(super) fn read(&self, state: &StateView) -> Option<FoundEvent> {
         let namespace = state.namespaces.get(&self.namespace)?;
         let event = namespace.events.get(self.position)?;
         Some(FoundEvent {
@@ -209,7 +209,7 @@ impl FindEvent {
     }
 }
 
-/// Finds a page of [`GroupState::room_events`].
+/// Finds a page of [`StateView::room_events`].
 #[derive(Debug, Clone)]
 pub struct RoomHistory {
     pub namespace: Arc<str>,
@@ -221,12 +221,12 @@ pub struct RoomHistory {
 wire_struct! { RoomHistory { namespace, room, from, limit } }
 
 impl RoomHistory {
-    pub(super) fn read(&self, state: &GroupState) -> HistoryPage {
+    pub(super) fn read(&self, state: &StateView) -> HistoryPage {
         state.room_events(&self.namespace, &self.room, self.from, self.limit)
     }
 }
 
-/// Finds a page of [`GroupState::room_events_before`].
+/// Finds a page of [`StateView::room_events_before`].
 #[derive(Debug, Clone)]
 pub struct HistoryBefore {
     pub namespace: Arc<str>,
@@ -238,12 +238,12 @@ pub struct HistoryBefore {
 wire_struct! { HistoryBefore { namespace, room, before, limit } }
 
 impl HistoryBefore {
-    pub(super) fn read(&self, state: &GroupState) -> HistoryPage {
+    pub(super) fn read(&self, state: &StateView) -> HistoryPage {
         state.room_events_before(&self.namespace, &self.room, self.before, self.limit)
     }
 }
 
-/// Finds a page of [`GroupState::follow_page`]. See [`FollowQuery`] for the fields.
+/// Finds a page of [`StateView::follow_page`]. See [`FollowQuery`] for the fields.
 #[derive(Debug, Clone)]
 pub struct Stream {
     pub namespace: Arc<str>,
@@ -279,7 +279,7 @@ wire_enum! { FollowItem { 0 => Event(position), 1 => Record(record) } }
 wire_enum! { FollowPage { 0 => Gap(position), 1 => Told { items, next, is_split } } }
 
 impl Stream {
-    pub(super) fn read(&self, state: &GroupState) -> StreamPage {
+    pub(super) fn read(&self, state: &StateView) -> StreamPage {
         let query = FollowQuery {
             namespace: &self.namespace,
             rooms: &self.rooms,

@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position};
 
-use crate::features::Features;
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::log::GivenNode;
 use crate::settings::Settings;
 
-impl GroupState {
+impl StateView {
     /// Returns the end of the last applied entry. The state reflects every event up to this
     /// position.
     #[must_use]
@@ -45,14 +44,7 @@ impl GroupState {
     /// Returns the feature level that all members are known to support.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        self.log.features().level()
-    }
-
-    /// Returns the features of that level.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn features(&self) -> Features {
-        self.log.features()
+        self.log.level().0
     }
 
     /// Returns the log time, in microseconds.

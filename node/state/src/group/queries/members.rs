@@ -7,7 +7,7 @@ use roomcast_types::ids::SocketId;
 use crate::collections::Members;
 use crate::effects::Recipients;
 use crate::format::wire_struct;
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::rooms::RoomState;
 use crate::sessions::{Member, Session};
 
@@ -39,7 +39,7 @@ pub struct MembersPage {
 
 wire_struct! { MembersPage { count, members, next } }
 
-impl GroupState {
+impl StateView {
     /// Returns a page of a room's members, sorted by id.
     #[must_use]
     pub fn members(&self, query: &MembersQuery<'_>) -> MembersPage {
@@ -103,7 +103,7 @@ impl GroupState {
         }
     }
 
-    /// Captures the connected sockets among [`GroupState::targets`].
+    /// Captures the connected sockets among [`StateView::targets`].
     pub(in crate::group) fn recipients(
         &self,
         namespace: &str,
@@ -128,7 +128,7 @@ impl GroupState {
         )
     }
 
-    /// Returns the connected sockets among [`GroupState::targets`].
+    /// Returns the connected sockets among [`StateView::targets`].
     #[must_use]
     pub fn connected_members(
         &self,
@@ -185,7 +185,7 @@ impl GroupState {
         }
     }
 
-    /// Returns a page of [`GroupState::targets`]: at most `limit` sessions after the id `after`.
+    /// Returns a page of [`StateView::targets`]: at most `limit` sessions after the id `after`.
     #[must_use]
     pub fn targets_page(
         &self,
@@ -197,7 +197,7 @@ impl GroupState {
         self.search_targets(namespace, (rooms, except), "", after, limit)
     }
 
-    /// Like [`GroupState::targets_page`], but only sessions whose id or identity contains `search`,
+    /// Like [`StateView::targets_page`], but only sessions whose id or identity contains `search`,
     /// ignoring case.
     #[must_use]
     pub fn search_targets(

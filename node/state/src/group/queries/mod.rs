@@ -1,11 +1,11 @@
-//! Reads of the state: methods of [`GroupState`], and a [`Query`] for each read that a thin gateway
+//! Reads of the state: methods of [`StateView`], and a [`Query`] for each read that a thin gateway
 //! needs. A node with a replica runs a query itself. A thin gateway encodes it and sends it to a
 //! replica (docs/internals/design.md, "Reads").
 //!
 //! - `log`: the log's position and time, the settings and the nodes.
 //! - `counts`: the sizes of the state and of its namespaces.
 //! - `members`: the members of a room, and the targets of a selection.
-//! - `payloads`: the payloads that the log must keep, or that a gateway does not need.
+//! - `payloads`: the payloads that the log must keep.
 //! - `sessions`: sessions, lists of sockets, and revocations.
 //! - `rooms`: rosters and their changes, and lists of rooms and namespaces.
 //! - `rosters`: the changes of all watched rooms.
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use roomcast_types::ids::{Position, SocketId};
 
-use super::GroupState;
+use super::StateView;
 use super::replay::HistoryPage;
 use crate::access::{RevocationExtent, Revoked};
 use crate::fences::Fences;
@@ -44,8 +44,8 @@ pub use events::{
 pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
 pub use rooms::{
-    ChangedMembers, ChangedRooms, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges,
-    RoomMembers, RoomNames, RoomSizes, RoomUpdate, RosterMember, room_bucket,
+    ChangedMembers, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges, RoomMembers, RoomNames,
+    RoomSizes, RoomUpdate, RosterMember,
 };
 pub use rosters::{ChangedRoster, NamespaceChanges, RosterChanges, WatchedRooms};
 pub use scans::{is_long_scan, may_scan};
@@ -67,7 +67,7 @@ pub trait Query: Send + Sync {
     const TAG: u8;
 
     /// Runs the query.
-    fn run(&self, state: &GroupState) -> Self::Output;
+    fn run(&self, state: &StateView) -> Self::Output;
 
     /// Encodes the query for [`respond`].
     fn encode(&self) -> Bytes;
@@ -84,7 +84,7 @@ pub trait Query: Send + Sync {
 pub struct WholeState;
 
 impl WholeState {
-    fn read(self, state: &GroupState) -> Bytes {
+    fn read(self, state: &StateView) -> Bytes {
         state.encode()
     }
 }
@@ -94,7 +94,7 @@ impl WholeState {
 pub struct FenceStatus;
 
 impl FenceStatus {
-    fn read(self, state: &GroupState) -> (Fences, usize) {
+    fn read(self, state: &StateView) -> (Fences, usize) {
         (state.fences().clone(), state.access.backlog_count())
     }
 }
@@ -129,7 +129,7 @@ macro_rules! queries {
             const IS_SLOW: bool = $tag >= SLOW_TAGS;
             const TAG: u8 = $tag;
 
-            fn run(&self, state: &GroupState) -> $output {
+            fn run(&self, state: &StateView) -> $output {
                 self.read(state)
             }
 
@@ -149,7 +149,7 @@ macro_rules! queries {
         ///
         /// # Errors
         /// If the request is not a valid query.
-        pub fn respond(state: &GroupState, request: &[u8]) -> Result<Bytes, SnapshotError> {
+        pub fn respond(state: &StateView, request: &[u8]) -> Result<Bytes, SnapshotError> {
             match request.split_first() {
                 $(Some(($tag, query)) => {
                     let output = <$type>::from_bytes(query)?.run(state);
@@ -196,7 +196,7 @@ queries! {
     16 => RoomSizes: Vec<(Arc<str>, usize, usize)>,
     64 => RoomChanges: RoomUpdate,
     65 => ChangedMembers: Option<Vec<SocketId>>,
-    66 => ChangedRooms: Option<Vec<u64>>,
+
     67 => RosterChanges: Option<Vec<NamespaceChanges>>,
     68 => ActiveTopics: StreamActivity,
     128 => NamespaceSizes: Vec<NamespaceCounts>,

@@ -1,15 +1,10 @@
-//! The payloads that the log must keep, and those that a gateway does not need.
+//! The payloads that the log must keep.
 
 use std::ops::RangeInclusive;
 
-use bytes::Bytes;
-use roomcast_proto::command::{Omitted, Publish};
-use roomcast_proto::omitted::omit;
-use roomcast_types::ids::{NodeId, Position};
+use roomcast_types::ids::Position;
 
-use crate::group::GroupState;
-use crate::group::publish::payload_bytes;
-use crate::namespaces::body_digest;
+use crate::group::StateView;
 
 /// The location and size of a replayable event in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +15,7 @@ pub struct Payload {
     pub bytes: u64,
 }
 
-impl GroupState {
+impl StateView {
     /// Returns the first entry that holds a replayable payload, if any. The log may purge earlier
     /// entries.
     #[must_use]
@@ -51,7 +46,6 @@ impl GroupState {
 
     /// Returns the approximate memory of a retained event after it was read from the log. A short
     /// room name then takes ten times its size in the log.
-    #[doc(hidden)]
     #[must_use]
     pub fn decoded_bytes(&self, namespace: &str, position: Position) -> Option<u64> {
         let event = self.namespaces.get(namespace)?.events.get(position)?;
@@ -66,32 +60,5 @@ impl GroupState {
         needed.sort_unstable();
         needed.dedup();
         needed
-    }
-
-    /// Rewrites an entry for a gateway, omitting the payloads of events for which the gateway has
-    /// no socket. Returns `None` if the entry is to be sent unchanged.
-    ///
-    /// This state may be newer than the entry. If that omits a payload that the gateway needs, the
-    /// gateway reads it from another node. Operations smaller than `bytes_min` are not inspected.
-    #[must_use]
-    pub fn for_gateway(&self, node: NodeId, entry: &Bytes, bytes_min: usize) -> Option<Bytes> {
-        omit(entry, bytes_min, |publish| {
-            let gateways = self
-                .producers
-                .gateways_of(&publish.namespace, &publish.rooms);
-            // A broadcast with acknowledgements cannot be read from a log later.
-            let is_needed = publish.request.is_some() || gateways.contains(&node);
-            (!is_needed).then(|| describe_omitted(publish))
-        })
-    }
-}
-
-fn describe_omitted(publish: &Publish) -> Omitted {
-    let digest = publish.key.as_ref().map(|_| body_digest(publish));
-    Omitted {
-        bytes: u32::try_from(payload_bytes(publish)).unwrap_or(u32::MAX),
-        digest: digest.map_or(Bytes::new(), |digest| {
-            Bytes::copy_from_slice(&digest.to_be_bytes())
-        }),
     }
 }

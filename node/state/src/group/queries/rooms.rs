@@ -5,15 +5,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
-use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::counts::NamespaceCounts;
 use super::members::{MembersPage, MembersQuery, contains_ignore_case};
 use crate::collections::Members;
 use crate::format::{wire_enum, wire_struct};
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::group::replay::{FollowItem, FollowPage, FollowQuery};
-use crate::records::LifecycleKind;
 use crate::rooms::RoomState;
 use crate::sessions::{Member, Session, Status};
 
@@ -23,7 +21,7 @@ use crate::sessions::{Member, Session, Status};
 const SEARCHED_MIN: usize = 256;
 const SEARCHED_PER_MEMBER: usize = 8;
 
-impl GroupState {
+impl StateView {
     /// Returns the names of the namespaces that have connected or away sessions, sorted.
     #[must_use]
     pub fn inhabited(&self) -> Vec<Arc<str>> {
@@ -58,7 +56,7 @@ impl GroupState {
         self.search_rooms(namespace, "", after, limit)
     }
 
-    /// Like [`GroupState::rooms`], but only rooms whose name contains `search`, ignoring case.
+    /// Like [`StateView::rooms`], but only rooms whose name contains `search`, ignoring case.
     #[must_use]
     pub fn search_rooms(
         &self,
@@ -133,7 +131,7 @@ pub struct RoomMembers {
 wire_struct! { RoomMembers { namespace, room, after, limit, bytes_max, include_away } }
 
 impl RoomMembers {
-    pub(super) fn read(&self, state: &GroupState) -> (MembersPage, Vec<Option<Status>>) {
+    pub(super) fn read(&self, state: &StateView) -> (MembersPage, Vec<Option<Status>>) {
         let mut page = state.members(&MembersQuery {
             namespace: &self.namespace,
             room: Some(&self.room),
@@ -169,49 +167,8 @@ pub struct ChangedMembers {
 wire_struct! { ChangedMembers { namespace, room, after } }
 
 impl ChangedMembers {
-    pub(super) fn read(&self, state: &GroupState) -> Option<Vec<SocketId>> {
+    pub(super) fn read(&self, state: &StateView) -> Option<Vec<SocketId>> {
         state.changed_members(&self.namespace, &self.room, self.after)
-    }
-}
-
-/// Lists the [`room_bucket`]s of the rooms whose members may have changed after a position. The
-/// result is `None` if that is not known. Gateways use it below `Feature::SharedReads`.
-#[derive(Debug, Clone, Copy)]
-pub struct ChangedRooms {
-    pub after: Position,
-}
-
-wire_struct! { ChangedRooms { after } }
-
-/// Maps a room to one of 65,536 numbers, so that a set of rooms has a bounded size.
-#[must_use]
-pub fn room_bucket(namespace: &str, room: &str) -> u64 {
-    xxh3_64_with_seed(room.as_bytes(), xxh3_64(namespace.as_bytes())) >> 48
-}
-
-impl ChangedRooms {
-    pub(super) fn read(self, state: &GroupState) -> Option<Vec<u64>> {
-        let records = &state.records;
-        if state.has_unrecorded_detach(self.after) || self.after < records.complete_after() {
-            return None;
-        }
-        let (mut buckets, mut updated) = (BTreeSet::new(), BTreeSet::new());
-        for record in state.records_after(self.after) {
-            let namespace = &record.info.namespace;
-            buckets.insert(room_bucket(namespace, &record.socket.to_string()));
-            match &record.kind {
-                LifecycleKind::Joined { room } | LifecycleKind::Left { room } => {
-                    buckets.insert(room_bucket(namespace, room))
-                }
-                _ => updated.insert(record.socket),
-            };
-        }
-        // A room that the session has left since then has a record of its own.
-        for session in updated.iter().filter_map(|id| state.session_by_id(id)) {
-            let rooms = session.rooms();
-            buckets.extend(rooms.map(|room| room_bucket(&session.namespace, room)));
-        }
-        Some(buckets.into_iter().collect())
     }
 }
 
@@ -237,7 +194,7 @@ wire_struct! { RoomChanges { namespace, room, after } }
 wire_enum! { RoomUpdate { 0 => Changes(changes), 1 => All(members) } }
 
 impl RoomChanges {
-    pub(super) fn read(&self, state: &GroupState) -> RoomUpdate {
+    pub(super) fn read(&self, state: &StateView) -> RoomUpdate {
         let member = |id: &SocketId| {
             let session = state.session_in(&self.namespace, &self.room, id)?;
             Some(state.as_roster_member(session))
@@ -254,7 +211,7 @@ impl RoomChanges {
     }
 }
 
-impl GroupState {
+impl StateView {
     /// Returns a session, if it is a member of the room.
     pub(super) fn session_in(
         &self,
@@ -301,7 +258,7 @@ impl GroupState {
     }
 }
 
-/// Lists a page of [`GroupState::search_rooms`].
+/// Lists a page of [`StateView::search_rooms`].
 #[derive(Debug, Clone)]
 pub struct RoomNames {
     pub namespace: Arc<str>,
@@ -313,14 +270,14 @@ pub struct RoomNames {
 wire_struct! { RoomNames { namespace, search, after, limit } }
 
 impl RoomNames {
-    pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize)> {
+    pub(super) fn read(&self, state: &StateView) -> Vec<(Arc<str>, usize)> {
         let after = self.after.as_deref();
         state.search_rooms(&self.namespace, &self.search, after, self.limit)
     }
 }
 
 /// Like [`RoomNames`], but also lists the rooms that have replayable events and no members. Each
-/// room has its number of members and its number of events. Needs `Feature::RoomSizes`.
+/// room has its number of members and its number of events.
 #[derive(Debug, Clone)]
 pub struct RoomSizes {
     pub page: RoomNames,
@@ -329,7 +286,7 @@ pub struct RoomSizes {
 wire_struct! { RoomSizes { page } }
 
 impl RoomSizes {
-    pub(super) fn read(&self, state: &GroupState) -> Vec<(Arc<str>, usize, usize)> {
+    pub(super) fn read(&self, state: &StateView) -> Vec<(Arc<str>, usize, usize)> {
         let page = &self.page;
         let is_used = |room: &RoomState| !room.members.is_empty() || room.track.counted_len() > 0;
         let found = state.find_rooms(
@@ -359,7 +316,7 @@ pub struct ExistingRooms {
 wire_struct! { ExistingRooms { namespace, rooms } }
 
 impl ExistingRooms {
-    pub(super) fn read(&self, state: &GroupState) -> (usize, Vec<bool>) {
+    pub(super) fn read(&self, state: &StateView) -> (usize, Vec<bool>) {
         let exists = |room: &String| state.is_room(&self.namespace, room);
         let existing = self.rooms.iter().map(exists).collect();
         (state.room_count(&self.namespace), existing)
@@ -371,7 +328,7 @@ impl ExistingRooms {
 pub struct Inhabited;
 
 impl Inhabited {
-    pub(super) fn read(self, state: &GroupState) -> Vec<Arc<str>> {
+    pub(super) fn read(self, state: &StateView) -> Vec<Arc<str>> {
         state.inhabited()
     }
 }
@@ -381,7 +338,7 @@ impl Inhabited {
 pub struct NamespaceSizes;
 
 impl NamespaceSizes {
-    pub(super) fn read(self, state: &GroupState) -> Vec<NamespaceCounts> {
+    pub(super) fn read(self, state: &StateView) -> Vec<NamespaceCounts> {
         state.namespace_counts().collect()
     }
 }

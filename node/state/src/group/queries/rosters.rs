@@ -9,16 +9,18 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{Position, SocketId};
 
-use super::rooms::{RosterMember, room_bucket};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+use super::rooms::RosterMember;
 use crate::format::wire_struct;
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::records::{CompactRecord, LifecycleKind};
 use crate::sessions::Session;
 
 /// Keeping so many bytes of a room's name counts as one step.
 const NAME_BYTES_PER_STEP: usize = 32;
 
-/// A set of [`room_bucket`]s in at most 8 KiB. A room that shares its bucket with a watched room
+/// A set of `room_bucket`s in at most 8 KiB. A room that shares its bucket with a watched room
 /// only makes the result larger.
 #[derive(Debug, Clone, Default)]
 pub struct WatchedRooms {
@@ -97,7 +99,7 @@ struct Scan {
     expanded: BTreeSet<SocketId>,
 }
 
-impl GroupState {
+impl StateView {
     /// Iterates over the lifecycle records after a position, newest first.
     pub(super) fn records_after(&self, after: Position) -> impl Iterator<Item = &CompactRecord> {
         let newest_first = self.records.retained().iter().rev();
@@ -128,7 +130,7 @@ impl GroupState {
 }
 
 impl RosterChanges {
-    pub(super) fn read(&self, state: &GroupState) -> Option<Vec<NamespaceChanges>> {
+    pub(super) fn read(&self, state: &StateView) -> Option<Vec<NamespaceChanges>> {
         if state.has_unrecorded_detach(self.after) || self.after < state.records.complete_after() {
             return None;
         }
@@ -161,7 +163,7 @@ impl RosterChanges {
     }
 
     /// Finds the changed sockets of each watched room.
-    fn scan<'a>(&self, state: &'a GroupState) -> BTreeMap<&'a Arc<str>, Scan> {
+    fn scan<'a>(&self, state: &'a StateView) -> BTreeMap<&'a Arc<str>, Scan> {
         let (mut scans, mut steps_left) = (BTreeMap::<_, Scan>::new(), self.steps_max);
         for record in state.records_after(self.after) {
             let namespace = &record.info.namespace;
@@ -199,7 +201,7 @@ impl RosterChanges {
 
 /// Collects the changed members of one namespace.
 struct Listing<'a> {
-    state: &'a GroupState,
+    state: &'a StateView,
     namespace: &'a str,
     bytes_left: usize,
     members: Vec<RosterMember>,
@@ -235,4 +237,9 @@ impl Listing<'_> {
         self.indexes.insert(session.id, index);
         Some(index)
     }
+}
+
+/// Maps a room to one of 65,536 numbers, so that a set of rooms has a bounded size.
+fn room_bucket(namespace: &str, room: &str) -> u64 {
+    xxh3_64_with_seed(room.as_bytes(), xxh3_64(namespace.as_bytes())) >> 48
 }

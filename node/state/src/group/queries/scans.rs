@@ -4,7 +4,7 @@ use super::Query;
 use super::rooms::{RoomNames, RoomSizes};
 use super::sessions::Sockets;
 use crate::format::Wire;
-use crate::group::GroupState;
+use crate::group::StateView;
 
 /// A list that may take more steps than this needs a thread of its own.
 const INLINE_STEPS_MAX: usize = 8_192;
@@ -17,7 +17,7 @@ pub const fn may_scan<Q: Query>() -> bool {
 
 /// Whether an encoded query may visit a large part of a large namespace.
 #[must_use]
-pub fn is_long_scan(state: &GroupState, request: &[u8]) -> bool {
+pub fn is_long_scan(state: &StateView, request: &[u8]) -> bool {
     let room_count = |page: RoomNames| {
         let namespace = state.namespaces.get(&page.namespace);
         namespace.map_or(0, |it| it.rooms.len())

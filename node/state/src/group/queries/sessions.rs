@@ -8,14 +8,14 @@ use roomcast_types::limits::PAGE_BYTES_MAX;
 
 use crate::access::{RevocationExtent, Revoked};
 use crate::format::{wire_enum, wire_struct};
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::records::{CompactRecord, LifecycleKind, LifecycleRecord};
 use crate::sessions::Session;
 
 /// The approximate size of a socket in a list, without its identity, data and rooms.
 const SOCKET_BYTES: usize = 128;
 
-impl GroupState {
+impl StateView {
     /// Returns a session, connected or away.
     #[must_use]
     pub fn session_by_id(&self, id: &SocketId) -> Option<&Session> {
@@ -62,9 +62,7 @@ impl GroupState {
     /// Whether a token of this identity was revoked.
     #[must_use]
     pub fn is_revoked(&self, identity: Option<&str>, token: &Token) -> bool {
-        self.access
-            .check_token(&self.log, identity, Some(token))
-            .is_err()
+        self.access.check_token(identity, Some(token)).is_err()
     }
 }
 
@@ -88,7 +86,7 @@ wire_enum! {
 }
 
 impl FindSession {
-    pub(super) fn read(&self, state: &GroupState) -> Option<Arc<Session>> {
+    pub(super) fn read(&self, state: &StateView) -> Option<Arc<Session>> {
         let id = match self {
             Self::Id(id) => *id,
             Self::Pid(pid) => state.sessions.by_pid(pid)?.id,
@@ -106,7 +104,7 @@ impl FindSession {
     }
 }
 
-/// Lists a page of [`GroupState::search_targets`], and returns the `after` of the next page. The
+/// Lists a page of [`StateView::search_targets`], and returns the `after` of the next page. The
 /// page stays within [`PAGE_BYTES_MAX`], except that it always includes its first socket.
 #[derive(Debug, Clone)]
 pub struct Sockets {
@@ -122,9 +120,9 @@ pub struct Sockets {
 #[derive(Debug, Clone)]
 pub struct ListedSocket {
     pub session: Arc<Session>,
-    /// See [`GroupState::is_connected`].
+    /// See [`StateView::is_connected`].
     pub connected: bool,
-    /// See [`GroupState::node_of`].
+    /// See [`StateView::node_of`].
     pub node: Option<NodeId>,
 }
 
@@ -132,7 +130,7 @@ wire_struct! { Sockets { namespace, rooms, except, search, after, limit } }
 wire_struct! { ListedSocket { session, connected, node } }
 
 impl Sockets {
-    pub(super) fn read(&self, state: &GroupState) -> (Vec<ListedSocket>, Option<SocketId>) {
+    pub(super) fn read(&self, state: &StateView) -> (Vec<ListedSocket>, Option<SocketId>) {
         let (names, count) = ((&*self.rooms, &*self.except), self.limit.saturating_add(1));
         let found = state.search_targets(&self.namespace, names, &self.search, self.after, count);
         let (mut page, mut bytes, mut last) = (Vec::new(), 0, None);
@@ -163,7 +161,7 @@ pub struct ConnectedSessions {
 wire_struct! { ConnectedSessions { limit } }
 
 impl ConnectedSessions {
-    pub(super) fn read(self, state: &GroupState) -> Vec<Arc<Session>> {
+    pub(super) fn read(self, state: &StateView) -> Vec<Arc<Session>> {
         let connected = state.sessions.iter().filter(|it| state.is_connected(it));
         connected.take(self.limit).cloned().collect()
     }
@@ -180,7 +178,7 @@ pub struct RecentRecords {
 wire_struct! { RecentRecords { after, limit } }
 
 impl RecentRecords {
-    pub(super) fn read(self, state: &GroupState) -> Vec<(LifecycleRecord, Option<Arc<Session>>)> {
+    pub(super) fn read(self, state: &StateView) -> Vec<(LifecycleRecord, Option<Arc<Session>>)> {
         use LifecycleKind::{Back, Connected, Updated};
 
         let with_session = |record: LifecycleRecord| {
@@ -209,7 +207,7 @@ pub struct IsRevoked {
 wire_struct! { IsRevoked { identity, issued_s, id } }
 
 impl IsRevoked {
-    pub(super) fn read(&self, state: &GroupState) -> bool {
+    pub(super) fn read(&self, state: &StateView) -> bool {
         let token = Token {
             issued_s: self.issued_s,
             id: self.id.clone(),
@@ -228,7 +226,7 @@ pub struct RevocationOf {
 wire_struct! { RevocationOf { revoked } }
 
 impl RevocationOf {
-    pub(super) fn read(&self, state: &GroupState) -> Option<RevocationExtent> {
+    pub(super) fn read(&self, state: &StateView) -> Option<RevocationExtent> {
         state.revocation(&self.revoked)
     }
 }
@@ -245,7 +243,7 @@ pub struct Revocations {
 wire_struct! { Revocations { after, limit, now_ms } }
 
 impl Revocations {
-    pub(super) fn read(&self, state: &GroupState) -> Vec<(Revoked, u64, u64)> {
+    pub(super) fn read(&self, state: &StateView) -> Vec<(Revoked, u64, u64)> {
         let now_us = state.log_time_at(self.now_ms);
         let all = state.revocations(self.after.clone());
         let active = all.filter(|(_, it)| it.until_us > now_us).take(self.limit);

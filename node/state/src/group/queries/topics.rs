@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::events::Stream;
 use crate::effects::Effect;
 use crate::format::wire_struct;
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::group::replay::FollowCursor;
 
 /// After so many topics of rooms, a further item activates its whole namespace. That bounds the
@@ -24,7 +24,7 @@ const DROPPED_RECORDS: u64 = 0;
 /// The topic of all streams: the end of the log may have been lost.
 const LOST_WRITES: u64 = 1;
 
-/// The numbers are part of the format of `Feature::SharedReads`.
+/// The numbers are part of the format .
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     /// Concerns every stream of a namespace.
@@ -82,7 +82,7 @@ impl StreamActivity {
     /// Returns the activity of the entry that `state` has just applied. `after` is the position
     /// before that entry. The work does not depend on the number of followed namespaces.
     pub fn of_entry(
-        state: &GroupState,
+        state: &StateView,
         after: Position,
         effects: &[Effect],
         is_followed: impl Fn(&str) -> bool,
@@ -106,7 +106,7 @@ impl StreamActivity {
 }
 
 impl ActiveTopics {
-    pub(super) fn read(&self, state: &GroupState) -> StreamActivity {
+    pub(super) fn read(&self, state: &StateView) -> StreamActivity {
         let followed: BTreeSet<&str> = self.namespaces.iter().map(|name| &**name).collect();
         let mut topics = Topics::default();
         for &name in &followed {
@@ -156,7 +156,7 @@ impl Topics {
     /// Adds the topics of the lifecycle records after a position, and that of lost writes.
     fn with_records(
         mut self,
-        state: &GroupState,
+        state: &StateView,
         after: Position,
         is_followed: impl Fn(&str) -> bool,
     ) -> StreamActivity {

@@ -217,21 +217,21 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
             op_count,
             notable: Vec::new(),
         };
-        state.producers.finish_batch(10, batch);
+        state.data.producers.finish_batch(10, batch);
     }
     fn configure(state: &mut GroupState, change: fn(&mut Settings)) {
         let mut settings = Settings::DEFAULT;
         change(&mut settings);
-        state.settings = GroupSettings::new(settings);
+        state.data.settings = GroupSettings::new(settings);
     }
     type Damage = fn(&mut GroupState);
     let damages: [(&str, Damage); 11] = [
-        ("counter", |state| state.log.follow_mark(u64::MAX, 0)),
+        ("counter", |state| state.data.log.follow_mark(u64::MAX, 0)),
         ("counter", |state| finish_batch(state, u64::MAX, 1)),
         ("counter", |state| {
-            state.sessions.get_mut(&ID).generation = u64::MAX;
+            state.data.sessions.get_mut(&ID).generation = u64::MAX;
         }),
-        ("log time", |state| state.log.follow_mark(0, u64::MAX)),
+        ("log time", |state| state.data.log.follow_mark(0, u64::MAX)),
         ("log time", |state| {
             let event = EventMeta::new(state.position(), 1 << 60, 1, [][..].into(), None, 0);
             state
@@ -252,7 +252,7 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
             configure(state, |settings| settings.key_window_ms = 1 << 50)
         }),
         ("membership", |state| {
-            state.sessions.get_mut(&ID).open.clear()
+            state.data.sessions.get_mut(&ID).open.clear()
         }),
         ("idempotency key", |state| {
             let keys = &mut state.namespace_mut("/").keys;
@@ -280,17 +280,21 @@ fn a_snapshot_with_an_impossible_value_is_rejected() {
 fn each_component_detects_a_change_that_bypasses_the_others() {
     const ID: SocketId = SocketId([1; 16]);
     type Damage = fn(&mut GroupState);
-    let damages: [(&str, Damage); 7] = [
-        ("left its work", |state| state.work.count(1)),
-        ("is open", |state| state.access.begin_purge(&"/".into())),
+    let damages: [(&str, Damage); 6] = [
+        ("is open", |state| {
+            state.data.access.begin_purge(&"/".into())
+        }),
         ("was not counted", |state| {
-            state.sessions.get_mut(&ID).manual = false
+            state.data.sessions.get_mut(&ID).manual = false
         }),
         ("pids differ", |state| {
-            state.sessions.change(&ID, |session| session.pid = None);
+            state
+                .data
+                .sessions
+                .change(&ID, |session| session.pid = None);
         }),
         ("producer's lists", |state| {
-            state.producers.disown(10, &state.sessions[&ID])
+            state.data.producers.disown(10, &state.data.sessions[&ID])
         }),
         ("lists session", |state| {
             state
@@ -369,12 +373,33 @@ fn a_session_that_expires_before_the_new_epoch_loses_no_record_in_a_snapshot() {
 #[test]
 fn a_part_of_a_later_level_does_not_change_the_format_of_an_earlier_one() {
     let formats = |level_of_part| {
-        let parts = [Part {
-            since: Format::of_level(level_of_part),
+        let parts = [10, level_of_part].map(|level| Part {
+            since: Format::of_level(level),
             ..PARTS[0]
-        }];
-        [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11].map(|level| format_of(level, &parts).0)
+        });
+        [11, 12, 13].map(|level| format_of(level, &parts).0)
     };
-    assert_eq!(formats(10), [5, 6, 7, 7, 7, 9, 10, 11, 12, 13, 13]);
-    assert_eq!(formats(11), [5, 6, 7, 7, 7, 9, 10, 11, 12, 12, 14]);
+    assert_eq!(formats(12), [13, 15, 15]);
+    assert_eq!(formats(13), [13, 13, 16]);
+}
+
+#[test]
+fn a_state_has_no_encoding_until_its_level_is_served() {
+    let empty = GroupState::new();
+    assert_eq!(GroupState::decode(&empty.encode()).as_ref(), Ok(&empty));
+    let (incarnation, sequence) = (10, 0);
+    let mut log = Log {
+        state: empty,
+        incarnation,
+        sequence,
+    };
+    log.entry(Body::Founding(Founding {
+        epoch: OLD_EPOCH,
+        feature_level: SERVED_LEVEL_MIN - 1,
+        ..Founding::default()
+    }));
+    let encoded = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| log.state.encode()));
+    assert!(encoded.is_err());
+    log.state.raise_offline();
+    log.survives_a_snapshot();
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
-use crate::group::GroupState;
+use crate::group::{GroupState, StateView};
 
 /// The records of one entry. They stay empty in a group without gateways.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,9 +34,9 @@ pub(crate) enum Touch {
 impl GroupState {
     /// Records a change to a session, if a gateway owns it.
     pub(in crate::group) fn touch(&mut self, socket: &SocketId, touch: impl FnOnce() -> Touch) {
-        if self.producers.has_gateways()
-            && let Some(session) = self.sessions.get(socket)
-            && let Some(node) = self.producers.gateway_node(session.owner)
+        if self.data.producers.has_gateways()
+            && let Some(session) = self.data.sessions.get(socket)
+            && let Some(node) = self.data.producers.gateway_node(session.owner)
         {
             self.notes.journal.touched.push((node, *socket, touch()));
         }
@@ -49,12 +49,14 @@ impl GroupState {
         namespace: &str,
         rooms: &[Arc<str>],
     ) {
-        let nodes = self.producers.gateways_of(namespace, rooms);
+        let nodes = self.data.producers.gateways_of(namespace, rooms);
         if !nodes.is_empty() {
             self.notes.journal.routes.push((position.op, nodes));
         }
     }
+}
 
+impl StateView {
     /// Returns the gateways that have a connected session in any of the rooms, or in the namespace
     /// if `rooms` is empty.
     #[must_use]

@@ -10,11 +10,11 @@ use super::page::{Contents, Page, Summary};
 use super::update::EntryEffects;
 use crate::access::AccessControl;
 use crate::effects::Effect;
-use crate::features::Features;
 use crate::fences::{Fence, Fences};
-use crate::group::GroupState;
+use crate::group::{GroupState, StateView};
 use crate::group_settings::GroupSettings;
 use crate::log::{GivenNode, LogHead};
+use crate::old_rules::Level;
 use crate::sessions::{Presence, Session};
 use crate::settings::Settings;
 
@@ -52,7 +52,7 @@ struct Thin {
     departed: VecDeque<(u64, SocketId, u64)>,
     /// The state that this one has replaced, and the log time of that. It has the sessions of the
     /// sockets that were closing then.
-    former: Option<(u64, GroupState)>,
+    former: Option<(u64, StateView)>,
     /// See [`LocalState::limit_away_copies`].
     away_bytes_max: Option<usize>,
 }
@@ -72,39 +72,10 @@ impl From<GroupState> for LocalState {
 }
 
 impl LocalState {
-    /// Returns the part of a whole state that a thin gateway holds. It visits every room and
-    /// session.
-    #[must_use]
-    pub fn thin_part(whole: &GroupState, node: NodeId) -> Self {
-        let mut thin = Thin {
-            header_index: whole.log.index(),
-            summary: whole.summary(),
-            last_change: whole.position(),
-            private_rooms: whole.unchecked_private_rooms(),
-            former: Some((whole.log.time_us(), whole.clone())),
-            ..Thin::default()
-        };
-        let mut state = GroupState {
-            log: whole.log.clone(),
-            settings: GroupSettings::new(Settings::clone(&whole.settings)),
-            access: AccessControl::with_fences(whole.fences().clone()),
-            ..GroupState::new()
-        };
-        let own = whole.producers.select(|producer| producer.node == node);
-        for session in whole.sessions.iter().filter(|it| own.contains(&it.owner)) {
-            thin.insert(&mut state, Arc::clone(session));
-        }
-        for (name, used) in &mut thin.namespaces {
-            used.room_count = whole.room_count(name);
-        }
-        let thin = Some(Box::new(thin));
-        Self { state, thin }
-    }
-
     /// Returns the whole state, or `None` on a thin gateway.
     #[must_use]
-    pub fn whole(&self) -> Option<&GroupState> {
-        self.thin.is_none().then_some(&self.state)
+    pub fn whole(&self) -> Option<&StateView> {
+        self.thin.is_none().then_some(&self.state.data)
     }
 
     /// Like [`Self::whole`], for apply.
@@ -118,15 +89,15 @@ impl LocalState {
         let (mark, mut entries) = (page.mark, page.entries);
         if let Some(start) = page.start {
             (page.header.is_some() && entries.is_empty()).then_some(())?;
-            let former = std::mem::take(&mut self.state);
-            self.state.log = LogHead::with_identity(start.identity);
+            let former = std::mem::take(&mut self.state).data;
+            self.state.data.log = LogHead::with_identity(start.identity);
             self.thin = Some(Box::new(Thin {
                 private_rooms: start.private_rooms,
                 former: Some((mark.log_time_us, former)),
                 ..Thin::default()
             }));
         }
-        let (state, thin) = (&mut self.state, self.thin.as_mut()?);
+        let (state, thin) = (&mut self.state.data, self.thin.as_mut()?);
         if entries
             .first()
             .is_some_and(|it| it.index <= state.log.index())
@@ -160,7 +131,7 @@ impl LocalState {
 
     /// Removes the state that a thin gateway had before its last start, as soon as no handler needs
     /// it. Freeing it can be slow.
-    pub fn take_former(&mut self) -> Option<GroupState> {
+    pub fn take_former(&mut self) -> Option<StateView> {
         let now_us = self.state.log.time_us();
         let former = &mut self.thin.as_mut()?.former;
         Some(
@@ -170,34 +141,34 @@ impl LocalState {
         )
     }
 
-    /// See [`GroupState::position`].
+    /// See [`StateView::position`].
     #[must_use]
     pub fn position(&self) -> Position {
         self.state.position()
     }
 
-    /// See [`GroupState::epoch`].
+    /// See [`StateView::epoch`].
     #[must_use]
     pub fn epoch(&self) -> Option<u64> {
         self.state.epoch()
     }
 
-    /// See [`GroupState::group_of_bucket`].
+    /// See [`StateView::group_of_bucket`].
     #[must_use]
     pub fn group_of_bucket(&self, bucket: u32) -> Option<GroupId> {
         self.state.group_of_bucket(bucket)
     }
 
-    /// See [`GroupState::current_settings`].
+    /// See [`StateView::current_settings`].
     #[must_use]
     pub fn settings(&self) -> &Settings {
         self.state.current_settings()
     }
 
-    /// See [`GroupState::features`].
+    /// See [`StateView::feature_level`].
     #[must_use]
-    pub fn features(&self) -> Features {
-        self.state.features()
+    pub fn feature_level(&self) -> u32 {
+        self.state.feature_level()
     }
 
     /// Returns why a namespace accepts no operations.
@@ -218,13 +189,13 @@ impl LocalState {
         self.state.access.fences().is_splitting()
     }
 
-    /// See [`GroupState::given_node`].
+    /// See [`StateView::given_node`].
     #[must_use]
     pub fn given_node(&self) -> GivenNode {
         self.state.given_node()
     }
 
-    /// See [`GroupState::has_offset`].
+    /// See [`StateView::has_offset`].
     #[must_use]
     pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
         self.state.has_offset(epoch, index)
@@ -241,7 +212,7 @@ impl LocalState {
         self.state.log.kept_epoch(index)
     }
 
-    /// See [`GroupState::restore_point`].
+    /// See [`StateView::restore_point`].
     #[must_use]
     pub fn restore_point(&self) -> Option<Position> {
         self.state.restore_point()
@@ -287,7 +258,7 @@ impl LocalState {
             }
     }
 
-    /// See [`GroupState::room_count`]. A thin gateway has the count from its sockets' last
+    /// See [`StateView::room_count`]. A thin gateway has the count from its sockets' last
     /// operation in the namespace.
     #[must_use]
     pub fn room_count(&self, namespace: &str) -> usize {
@@ -312,7 +283,7 @@ impl LocalState {
         thin.is_none_or(|thin| thin.last_change > position)
     }
 
-    /// See [`GroupState::gateways`]. A thin gateway has the counts of its last header.
+    /// See [`StateView::gateways`]. A thin gateway has the counts of its last header.
     #[must_use]
     pub fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
         match &self.thin {
@@ -331,7 +302,7 @@ impl LocalState {
         }
     }
 
-    /// See [`GroupState::last_event`]. A thin gateway has the position of its last header.
+    /// See [`StateView::last_event`]. A thin gateway has the position of its last header.
     #[must_use]
     pub fn last_event(&self) -> Position {
         match &self.thin {
@@ -377,16 +348,16 @@ impl LocalState {
 }
 
 impl Thin {
-    fn set_header(&mut self, state: &mut GroupState, header: Contents) {
-        let features = Features::of_level(header.feature_level);
+    fn set_header(&mut self, state: &mut StateView, header: Contents) {
+        let level = Level(header.feature_level);
         state
             .log
-            .follow_header(header.epoch, header.lineage, features, header.assigned_node);
+            .follow_header(header.epoch, header.lineage, level, header.assigned_node);
         state.settings = GroupSettings::new(header.settings);
         self.summary = header.summary;
     }
 
-    fn apply(&mut self, state: &mut GroupState, entry: &mut EntryEffects) {
+    fn apply(&mut self, state: &mut StateView, entry: &mut EntryEffects) {
         for effect in &entry.effects {
             if let Effect::Detached { incarnation, .. } = effect {
                 self.detach(state, *incarnation);
@@ -422,7 +393,7 @@ impl Thin {
         }
     }
 
-    fn insert(&mut self, state: &mut GroupState, session: Arc<Session>) {
+    fn insert(&mut self, state: &mut StateView, session: Arc<Session>) {
         self.remove(state, &session.id);
         let used = self.namespaces.entry(Arc::clone(&session.namespace));
         used.or_default().copies += 1;
@@ -430,7 +401,7 @@ impl Thin {
         state.sessions.insert_copy(session);
     }
 
-    fn remove(&mut self, state: &mut GroupState, id: &SocketId) {
+    fn remove(&mut self, state: &mut StateView, id: &SocketId) {
         let Some(copy) = state.sessions.remove_copy(id) else {
             return;
         };
@@ -455,7 +426,7 @@ impl Thin {
 
     /// Marks the sessions of one of the gateway's incarnations as away. It gets no more updates
     /// for them.
-    fn detach(&mut self, state: &mut GroupState, incarnation: Incarnation) {
+    fn detach(&mut self, state: &mut StateView, incarnation: Incarnation) {
         self.detached = incarnation;
         let owned = state.sessions.iter().filter(|it| it.owner == incarnation);
         for id in owned.map(|copy| copy.id).collect::<Vec<_>>() {
@@ -469,7 +440,7 @@ impl Thin {
         }
     }
 
-    fn forget_departed(&mut self, state: &mut GroupState) {
+    fn forget_departed(&mut self, state: &mut StateView) {
         let kept_min = self.departed.len().saturating_sub(FORGOTTEN_PER_PAGE);
         while let Some(&(at_us, id, generation)) = self.departed.front()
             && state.log.time_us() - at_us >= DEPARTED_US

@@ -24,13 +24,9 @@
 //!   gateways' addresses and the session counts. A new gateway receives only this header, and the
 //!   IDs of private rooms that version 0.1.0 created. Those IDs have no check value.
 //! - **Presence costs one query for all rooms.** A mark says when any session last changed. The
-//!   gateway then asks for the changes of all rooms that it watches. Below feature level 10, it
-//!   asks which rooms have changed, and reads each of those.
+//!   gateway then asks for the changes of all rooms that it watches.
 //! - **Idle streams share one query.** After a mark, the gateway asks which topics were active, and
-//!   wakes only their streams. Below feature level 10, it wakes all streams.
-//!
-//! Below feature level 8, every gateway holds the whole state. When the level reaches 8, a gateway
-//! without a Rust application discards the other nodes' sessions and keeps its clients.
+//!   wakes only their streams.
 
 mod copies;
 mod journal;

@@ -11,7 +11,7 @@ use super::update::{EntryEffects, Update};
 use crate::effects::Recipients;
 use crate::fences::Fences;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
-use crate::group::GroupState;
+use crate::group::StateView;
 use crate::log::{GivenNode, GroupIdentity, Lineage};
 use crate::settings::{Settings, read_grace_ms};
 
@@ -96,7 +96,7 @@ pub(super) struct Contents {
 /// What a thin gateway knows about the sessions of other nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Summary {
-    /// See [`GroupState::gateways`].
+    /// See [`StateView::gateways`].
     pub(super) gateways: Vec<(NodeId, Arc<str>, usize)>,
     pub(super) connected: usize,
     pub(super) away: usize,
@@ -107,7 +107,7 @@ pub(super) struct Summary {
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) identity: GroupIdentity,
-    /// See [`GroupState::unchecked_private_rooms`].
+    /// See [`StateView::unchecked_private_rooms`].
     pub(super) private_rooms: Vec<SocketId>,
 }
 
@@ -122,24 +122,17 @@ wire_struct! { Summary { gateways, connected, away, last_event } }
 wire_struct! { Start { identity, private_rooms } }
 
 impl Contents {
-    /// Appends `retention_grace_ms` if it differs from that of older versions, or if fences follow.
     fn encode(&self) -> Bytes {
         let mut out = ValueWriter::default();
         self.put(&mut out);
-        if self.settings.retention_grace_ms != Settings::DEFAULT.retention_grace_ms
-            || self.fences.changed_at > 0
-        {
-            out.int(self.settings.retention_grace_ms);
-        }
+        out.int(self.settings.retention_grace_ms);
         out.finish()
     }
 
     fn decode(bytes: &[u8]) -> Decoded<Self> {
         let mut from = ValueReader::new(bytes);
         let mut contents = Self::get(&mut from)?;
-        if !from.is_empty() {
-            contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
-        }
+        contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
         if !from.is_empty() {
             contents.fences = Wire::get(&mut from)?;
         }
@@ -147,7 +140,7 @@ impl Contents {
     }
 }
 
-impl GroupState {
+impl StateView {
     /// Returns the mark for a gateway that has its updates through an applied entry.
     #[must_use]
     pub fn mark(&self, through: u64) -> Mark {
@@ -170,7 +163,7 @@ impl GroupState {
             lineage: self.log.lineage().clone(),
             settings: Settings::clone(&self.settings),
             origins,
-            feature_level: self.features().level(),
+            feature_level: self.feature_level(),
             assigned_node: self.log.assigned_node(),
             summary: self.summary(),
             fences: self.access.fences().clone(),
@@ -197,9 +190,8 @@ impl GroupState {
         }
     }
 
-    /// Returns the sorted ids of the private rooms that cannot be recognized by name, because an
-    /// earlier version generated them. No more of them appear at `Feature::ThinGateways`.
-    /// It visits every room.
+    /// Returns the sorted ids of the private rooms that cannot be recognized by name, because
+    /// version 0.1.0 generated them. It visits every room.
     pub(super) fn unchecked_private_rooms(&self) -> Vec<SocketId> {
         let rooms = self.namespaces.iter().flat_map(|it| it.rooms.after(None));
         let private = rooms.filter(|(_, room)| room.private);
@@ -224,7 +216,7 @@ pub struct Page {
 impl Page {
     /// Encodes the first page for a gateway without a state. It visits every room.
     #[must_use]
-    pub fn encode_start(state: &GroupState, origins: Vec<SettingOrigin>) -> Bytes {
+    pub fn encode_start(state: &StateView, origins: Vec<SettingOrigin>) -> Bytes {
         let start = state.log.identity().cloned().map(|identity| Start {
             identity,
             private_rooms: state.unchecked_private_rooms(),

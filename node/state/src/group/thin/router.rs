@@ -11,8 +11,7 @@ use roomcast_types::limits::GATEWAY_UPDATES_RETAINED;
 
 use super::update::{UPDATE_BYTES, Update, split};
 use crate::effects::{Effect, RecentRequests};
-use crate::features::Feature;
-use crate::group::{AppliedEntry, GroupState};
+use crate::group::{AppliedEntry, StateView};
 
 /// The most expired updates that one entry frees. Later entries free the rest.
 const EXPIRED_PER_ENTRY_MAX: usize = 4_096;
@@ -56,7 +55,7 @@ impl Queue {
 impl Router {
     /// Creates the router of a state that a snapshot has just replaced.
     #[must_use]
-    pub fn starting_at(state: &GroupState) -> Self {
+    pub fn starting_at(state: &StateView) -> Self {
         Self {
             complete_after: state.log.index(),
             ..Self::default()
@@ -65,11 +64,7 @@ impl Router {
 
     /// Stores the updates of the entry that `state` has just applied, and returns their gateways.
     /// It must be called after every entry. The caller limits the memory with [`Self::shrink_to`].
-    pub fn route(&mut self, state: &GroupState, entry: &AppliedEntry) -> Vec<NodeId> {
-        if !state.log.has(Feature::ThinGateways) {
-            self.complete_after = state.log.index();
-            return Vec::new();
-        }
+    pub fn route(&mut self, state: &StateView, entry: &AppliedEntry) -> Vec<NodeId> {
         self.evict_old(state);
         if !state.producers.has_gateways() && !entry.changes_header {
             return Vec::new();
@@ -99,7 +94,7 @@ impl Router {
     }
 
     /// A gateway that has not lost its lease needs no update that is older than the lease.
-    fn evict_old(&mut self, state: &GroupState) {
+    fn evict_old(&mut self, state: &StateView) {
         let age_max_us = GATEWAY_UPDATES_RETAINED.as_micros() as u64;
         let age_max_us = age_max_us.max(state.settings.lease_ms.saturating_mul(1000));
         let kept_min = self.order.len().saturating_sub(EXPIRED_PER_ENTRY_MAX);

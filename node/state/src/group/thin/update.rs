@@ -16,9 +16,8 @@ use super::journal::{Journal, Touch};
 use crate::effects::{
     AckRequest, Effect, Event, JoinOutcome, OpResult, RecentRequests, Recipients, Verdict,
 };
-use crate::features::Feature;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_enum};
-use crate::group::{AppliedEntry, GroupState};
+use crate::group::{AppliedEntry, StateView};
 
 /// The approximate memory of an update, without its contents.
 pub(super) const UPDATE_BYTES: usize = 192;
@@ -129,7 +128,7 @@ impl Draft {
         }
     }
 
-    fn finish(mut self, state: &GroupState, requests: &RecentRequests) -> Update {
+    fn finish(mut self, state: &StateView, requests: &RecentRequests) -> Update {
         for (socket, touched) in std::mem::take(&mut self.sessions) {
             let session = state.sessions.get(&socket);
             self.namespaces
@@ -156,7 +155,7 @@ impl Draft {
 
 /// Splits the effects of the entry that a state has just applied among the gateways.
 struct Splitter<'a> {
-    state: &'a GroupState,
+    state: &'a StateView,
     journal: &'a Journal,
     /// The gateway that wrote the entry's batch.
     producer: Option<NodeId>,
@@ -166,7 +165,7 @@ struct Splitter<'a> {
 /// Returns the update of each gateway that the last applied entry concerns. `requests` already has
 /// that entry's ack requests.
 pub(super) fn split(
-    state: &GroupState,
+    state: &StateView,
     entry: &AppliedEntry,
     requests: &RecentRequests,
 ) -> Vec<(NodeId, Update)> {
@@ -234,11 +233,10 @@ impl Splitter<'_> {
                 rooms,
                 ..
             } => {
-                let may_share = self.state.log.has(Feature::SharedTexts);
                 if let Some(draft) = self.send(*owner, effect) {
                     draft.sessions.entry(*socket).or_default().add_rooms(rooms);
                     draft.room_changes += 1;
-                    if may_share && draft.room_changes == SHARED_AFTER_CHANGES {
+                    if draft.room_changes == SHARED_AFTER_CHANGES {
                         draft.add(&Item::ShareTexts);
                         draft.items.share_texts();
                     }

@@ -120,9 +120,30 @@ impl Replay {
         }
     }
 
+    /// A restore raises the state without an entry, and must lose nothing.
+    fn check_offline_raise(&self) {
+        let mut raised = self.state.clone();
+        raised.raise_offline();
+        assert_eq!(raised.check_since(&self.state), Ok(()), "{}", self.name);
+        let all = || 0..=self.index();
+        // Unfinished evictions continue at a raise.
+        if !self.state.has_backlog() {
+            assert_eq!(
+                raised.payloads(all()),
+                self.state.payloads(all()),
+                "{}",
+                self.name
+            );
+            assert_eq!(raised.counts(), self.state.counts(), "{}", self.name);
+        }
+        let decoded = GroupState::decode(&raised.encode()).expect("its own snapshot");
+        assert!(decoded == raised, "{}", self.name);
+    }
+
     /// Returns the history's line of `hashes.txt`.
     pub(super) fn finish(mut self) -> String {
         self.hash_raised();
+        self.check_offline_raise();
         assert_eq!(self.state.check_invariants(), Ok(()), "{}", self.name);
         assert!(self.snapshots.is_empty(), "{:?}", self.snapshots);
         format!("{} {:016x}", self.name, self.digest.digest())

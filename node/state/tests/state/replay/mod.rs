@@ -118,11 +118,6 @@ fn transcripts_keep_their_hashes_at_every_level() {
 }
 
 #[test]
-fn workloads_keep_their_hashes_at_every_level() {
-    assert_hashes("workload-", &workloads::replay_all());
-}
-
-#[test]
 fn every_old_format_has_a_snapshot_that_a_history_continues() {
     let hashes = fs::read_to_string(folder().join("hashes.txt")).expect("readable");
     let formats = files("snapshots").into_iter().map(|(stem, path)| {

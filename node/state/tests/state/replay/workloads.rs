@@ -1,5 +1,6 @@
 //! Long histories that reach the size limits and the work limits. They never change.
 
+use super::assert_hashes;
 use super::driver::{LEVELS, Replay};
 
 const RULES: [&str; 4] = [
@@ -158,8 +159,24 @@ fn scarcity(level: u32) -> String {
     replay.finish()
 }
 
-/// Returns the line of `hashes.txt` of each workload.
-pub(super) fn replay_all() -> Vec<String> {
+#[test]
+fn plain_traffic_keeps_its_hashes() {
+    let hashes = [4, 7, 8, 9, 10].map(|level| traffic("plain", level, |_, _| {}));
+    assert_hashes("workload-plain-", &hashes);
+}
+
+#[test]
+fn traffic_with_all_features_keeps_its_hashes_at_every_level() {
+    let hashes = LEVELS.map(|level| traffic("full", level, features_of_level_10));
+    assert_hashes("workload-full-", &Vec::from_iter(hashes));
+    assert_hashes(
+        "workload-limited-",
+        &[traffic("limited", 9, features_of_level_9)],
+    );
+}
+
+#[test]
+fn traffic_across_an_upgrade_keeps_its_hashes() {
     let upgraded = |from: u32, before: fn(&mut Replay, usize), after: fn(&mut Replay, usize)| {
         traffic("upgraded", from, |replay, step| match step {
             ..130 => before(replay, step),
@@ -167,14 +184,19 @@ pub(super) fn replay_all() -> Vec<String> {
             _ => after(replay, step),
         })
     };
-    let mut lines = vec![
-        traffic("limited", 9, features_of_level_9),
+    let hashes = [
         upgraded(8, |_, _| {}, features_of_level_9),
         upgraded(9, features_of_level_9, features_of_level_10),
     ];
-    lines.extend([4, 7, 8, 9, 10].map(|level| traffic("plain", level, |_, _| {})));
-    lines.extend(LEVELS.map(|level| traffic("full", level, features_of_level_10)));
-    lines.extend(LEVELS.map(backlogs));
-    lines.extend([8, 9, 10].map(scarcity));
-    lines
+    assert_hashes("workload-upgraded-", &hashes);
+}
+
+#[test]
+fn backlogs_keep_their_hashes_at_every_level() {
+    assert_hashes("workload-backlogs-", &Vec::from_iter(LEVELS.map(backlogs)));
+}
+
+#[test]
+fn a_full_memory_keeps_its_hashes() {
+    assert_hashes("workload-scarcity-", &[8, 9, 10].map(scarcity));
 }
