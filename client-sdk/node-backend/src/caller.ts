@@ -6,7 +6,7 @@ import { MISMATCH } from "./mismatch.js";
 import { Nodes, warn, type Node, type NodesOptions } from "./nodes.js";
 import type { HistoryRequest } from "./protocol/roomcast/v1/HistoryRequest.js";
 import type { HistoryResponse__Output } from "./protocol/roomcast/v1/HistoryResponse.js";
-import { describeFailure, RETRY_PAUSE_MS, retryAfterOf, retryPause, type Rejection } from "./sending.js";
+import { describeFailure, mayBeApplied, RETRY_PAUSE_MS, retryAfterOf, retryPause, type Rejection } from "./sending.js";
 
 export type Call<Response> = (node: Node, options: CallOptions, done: requestCallback<Response>) => void;
 
@@ -50,6 +50,7 @@ export class Caller {
       if (node.mismatch) {
         warn(`roomcast: ${node.mismatch}`);
         this.stop({ code: MISMATCH, message: node.mismatch });
+        if (error && mayBeApplied(error)) return { rejection: { code: "unknown_outcome", message: node.mismatch, isTemporary: false } };
         if (error) break;
       }
       // The outcome of a call that an outdated node has applied must not look like a failure.

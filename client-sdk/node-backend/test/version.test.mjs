@@ -78,6 +78,14 @@ for (const [version, message] of OLD) {
   }
 }
 
+test("a mismatch does not hide an unknown outcome", async (t) => {
+  const { errors, options } = await port(t, () => ({ "grpc-status": 4, "roomcast-code": "timeout" }));
+  const emitter = new Emitter(options);
+  emitter.emit("first");
+  await emitter.close();
+  assert.deepEqual(errors.map(({ code, message }) => [code, OLD[0][1].test(message)]), [["unknown_outcome", true]]);
+});
+
 for (const method of ["History", "Follow"]) {
   test(`an adapter stops if the node of its ${method} is too old`, async (t) => {
     const { calls, errors, options } = await port(t, (called) => stating(called === method ? undefined : "0.5"));
