@@ -64,6 +64,7 @@ pub use roomcast_engine::{Forbidden, Handshake};
 pub use socketio::{
     Ack, ActiveRevocation, Admission, Answer, Answers, Audience, Binary, Broadcast, Call, Code,
     Connect, ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions,
-    Followed, Io, Joined, Namespace, Namespaces, Operation, OperationError, Recovery, Refusal,
-    Rejection, RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Target, What, from_fn,
+    Followed, Io, Joined, LoggedEvent, Namespace, Namespaces, Operation, OperationError, Recovery,
+    Refusal, Rejection, RemoteSocket, Reply, Revocation, ServerAnswers, Socket, Target, What,
+    from_fn,
 };

@@ -72,6 +72,7 @@ pub use rooms::follow::{Follow, FollowOptions, Followed, What};
 pub(crate) use rooms::history::{HistoryEntries, HistoryQuery};
 pub use rooms::history::{HistoryFrom, HistoryPage};
 pub(crate) use rooms::join_replay::replay_request;
+pub use rooms::logged_event::LoggedEvent;
 pub use rooms::query::RemoteSocket;
 pub(crate) use socket::WeakSocket;
 pub use socket::ack::Ack;

@@ -24,7 +24,6 @@
 //! - `collections`, `eviction`: persistent collections, and the queue that evicts fairly.
 //! - `invariant`: the result of a check.
 //!
-//! `public` has the form in which applications see events.
 //!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
 //! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply_entry`]
@@ -54,7 +53,6 @@ mod memory;
 mod namespaces;
 mod old_rules;
 mod producers;
-pub mod public;
 mod records;
 mod retention;
 mod rooms;

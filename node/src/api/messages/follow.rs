@@ -6,7 +6,7 @@ use roomcast_proto::api::{self, Lifecycle};
 use roomcast_state::{LifecycleKind, LifecycleRecord, Source};
 
 use super::event::{event_of, text};
-use crate::socketio::{Followed, What};
+use crate::socketio::{Followed, LoggedEvent, What};
 
 /// Converts one item of the stream.
 pub(crate) fn followed((followed, source): (Followed, Source)) -> api::Followed {
@@ -22,7 +22,7 @@ pub(crate) fn followed((followed, source): (Followed, Source)) -> api::Followed 
     }
 }
 
-fn logged(event: roomcast_state::public::Event, source: &Source) -> Logged {
+fn logged(event: LoggedEvent, source: &Source) -> Logged {
     let names = |names: &[std::sync::Arc<str>]| names.iter().map(ToString::to_string).collect();
     Logged {
         rooms: names(&event.rooms),

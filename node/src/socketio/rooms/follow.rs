@@ -12,7 +12,6 @@ use roomcast_platform::limiter::{NamespaceKey, Permit};
 use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
-use roomcast_state::public::Event;
 use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
 use roomcast_state::{Fence, FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
 use roomcast_types::ids::Position;
@@ -20,6 +19,7 @@ use roomcast_types::limits;
 use tokio::time::Instant;
 
 use super::history::entry_bytes;
+use super::logged_event::LoggedEvent;
 use super::page_memory::PageMemory;
 use crate::socketio::emit::target::Audience;
 use crate::socketio::io::Io;
@@ -81,7 +81,7 @@ pub struct Followed {
 #[derive(Debug, Clone)]
 pub enum What {
     /// A published event.
-    Event(Event),
+    Event(LoggedEvent),
     /// A change in a socket's lifecycle.
     Lifecycle(Arc<LifecycleRecord>),
     /// Some items before this offset are no longer retained.
@@ -408,7 +408,7 @@ impl Follow {
                 FollowItem::Event(_) => {
                     let event = events.next().expect("one event per position");
                     let source = event.source.clone();
-                    (What::Event(event.into()), source)
+                    (What::Event(LoggedEvent::of(event)), source)
                 }
             };
             let offset = self.group.replica.event_offset(self.epoch, at);

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use roomcast_cluster::{MetaView, Wait, offset};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event as StoredEvent;
-use roomcast_state::public::Event;
 use roomcast_state::queries::{FindSession, HistoryBefore, RoomHistory};
 use roomcast_types::ids::{Position, SocketId};
 use roomcast_types::limits;
 
 use super::boundary;
+use super::logged_event::LoggedEvent;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
 use crate::socketio::refusal::Refusal;
@@ -32,7 +32,7 @@ pub enum HistoryFrom {
 #[derive(Debug, Clone)]
 pub struct HistoryPage {
     /// The events, each with its offset.
-    pub events: Vec<(String, Event)>,
+    pub events: Vec<(String, LoggedEvent)>,
     /// False if and only if an event of this room after the start is no longer retained.
     pub complete: bool,
     /// Whether a limit cut the page short, so that more events follow.
@@ -195,7 +195,7 @@ impl Io {
         let entries = page.entries.into_iter();
         Ok(HistoryPage {
             events: entries
-                .map(|(at, event)| (at.to_string(), event.into()))
+                .map(|(at, event)| (at.to_string(), LoggedEvent::of(event)))
                 .collect(),
             complete: page.complete,
             more: page.more,

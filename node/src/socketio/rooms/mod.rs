@@ -3,6 +3,7 @@
 //! - `query`: reads sockets, rooms and members.
 //! - `lists`: the same reads for applications.
 //! - `history`: reads a room's events in pages.
+//! - `logged_event`: an event as applications read it.
 //! - `single_event`: reads one event by its offset.
 //! - `page_fit`: fits a page of history to what its client can receive.
 //! - `join_replay`: joins with a starting point.
@@ -17,6 +18,7 @@ pub(super) mod follow;
 pub(super) mod history;
 pub(super) mod join_replay;
 mod lists;
+pub(super) mod logged_event;
 mod page_fit;
 mod page_memory;
 pub(super) mod query;
