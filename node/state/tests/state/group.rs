@@ -43,7 +43,9 @@ impl Group {
 
     /// Returns a group of a level that is only replayed. It has no snapshots until it is raised.
     pub(crate) fn replaying(level: u32, settings: &str) -> Self {
-        Self::bootstrapped(&format!("level={level} grace_ms=0 {settings}"))
+        let mut group = Self::bootstrapped(&format!("level={level}"));
+        group.line(&format!("configure grace_ms=0 {settings}"));
+        group
     }
 
     pub(crate) fn raise(&mut self) {
