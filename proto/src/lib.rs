@@ -69,7 +69,6 @@ pub mod api {
     tonic::include_proto!("roomcast.v1");
 
     /// The encoded descriptors of this module's files, for gRPC reflection.
-    #[doc(hidden)]
     pub const FILE_DESCRIPTOR_SET: &[u8] = tonic::include_file_descriptor_set!("api_descriptors");
 }
 
