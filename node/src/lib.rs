@@ -36,15 +36,12 @@
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::disallowed_methods))]
 
 mod api;
-#[doc(hidden)]
-pub mod app;
+mod app;
 mod auth;
 mod backend;
 mod backup;
-#[doc(hidden)]
-pub mod cli;
-#[doc(hidden)]
-pub mod client_port;
+mod cli;
+mod client_port;
 pub mod config;
 mod diagnostics;
 #[doc(hidden)]

@@ -50,7 +50,7 @@ pub(super) enum Part {
 
 /// An error from reading a backup file.
 #[derive(Debug, thiserror::Error)]
-pub enum FileError {
+pub(crate) enum FileError {
     /// The file is not a backup.
     #[error("the file is not a Roomcast backup")]
     NotABackup,
