@@ -6,6 +6,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::operator::command;
+use roomcast_platform::files::read_json;
 use roomcast_testkit::wait::{ensure, eventually};
 use serde_json::{Value, json};
 
@@ -88,12 +89,12 @@ async fn fill_inboxes(cluster: &Cluster) -> Vec<String> {
 
 /// Waits until the member records its room rules as proposed. Every group has then applied them.
 async fn wait_proposed(cluster: &Cluster, has_rule: bool) {
-    let file = cluster.data_dir(MEMBER).join("settings.json");
     let expected = json!(has_rule.then_some("/*#inbox=7d"));
     eventually(LIMIT, POLL, || async {
-        let text = std::fs::read_to_string(&file).map_err(|error| error.to_string())?;
-        let record: Value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
-        ensure(record["proposed"]["retention-by-room"] == expected, text)
+        let record = read_json(&cluster.data_dir(MEMBER), "settings.json");
+        let record: Value = record.map_err(|error| error.to_string())?;
+        let proposed = &record["proposed"]["retention-by-room"];
+        ensure(*proposed == expected, record.to_string())
     })
     .await;
 }
