@@ -28,13 +28,12 @@ const SHARED_WITH_STATE: [&str; 8] = [
     "SnapshotError",
 ];
 
-/// Whether the server's own code uses the file's types. The `compat` and `public` modules keep
-/// released copies of internal types under the same names.
+/// Whether the server's own code uses the file's types.
 fn is_checked(source: &Source) -> bool {
     let mut parts = source.path.trim_end_matches(".rs").split('/');
     source.path.starts_with("node/")
         && !source.is_test()
-        && !parts.any(|part| ["compat", "public", "examples"].contains(&part))
+        && !parts.any(|part| part == "examples")
 }
 
 /// The name of the `pub` or `pub(crate)` type that the line defines.
