@@ -24,7 +24,6 @@
 //! - `collections`, `eviction`: persistent collections, and the queue that evicts fairly.
 //! - `invariant`: the result of a check.
 //!
-//!
 //! The state is a pure function of the log. It uses no clock, randomness, I/O, flags, tokio,
 //! metrics or hash order (docs/internals/design.md, "Apply is pure"). [`GroupState::apply_entry`]
 //! returns an entry's [`Effect`]s in order, the same on every replica. Cloning the state is

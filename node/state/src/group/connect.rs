@@ -81,20 +81,12 @@ impl GroupState {
         self.data
             .namespaces
             .charge_to(&connect.namespace, identity, &self.data.settings, level);
-        let namespace = self.namespace_mut(&connect.namespace);
-        let name = Arc::clone(&namespace.name);
-
-        // A new session's private room is not worth a lookup, because it is new too.
-        let shared = rooms.into_iter().map(|room| namespace.rooms.intern(room));
-        let rooms: Vec<_> = std::iter::once(own_room.as_str().into())
-            .chain(shared)
-            .collect();
-        namespace
-            .rooms
-            .enter_private(&rooms[0], id, subscriber.is_some());
-        for room in &rooms[1..] {
-            namespace.rooms.enter(room, id, subscriber.is_some(), true);
-        }
+        let (name, rooms) = self.enter_first_rooms(
+            &connect.namespace,
+            (id, &own_room),
+            rooms,
+            subscriber.is_some(),
+        );
 
         let origin = (ctx.position, ctx.incarnation, ctx.wall_ms);
         let awaits_setup = connect.awaits_setup;
@@ -125,6 +117,26 @@ impl GroupState {
             rooms,
         });
         Ok(OpResult::Done)
+    }
+
+    /// Adds a new session to its rooms. Returns the shared names of its namespace and of these
+    /// rooms, the private one first.
+    fn enter_first_rooms(
+        &mut self,
+        namespace: &str,
+        (id, own_room): (SocketId, &str),
+        rooms: Vec<&str>,
+        is_subscriber: bool,
+    ) -> (Arc<str>, Vec<Arc<str>>) {
+        let namespace = self.namespace_mut(namespace);
+        // A new session's private room is not worth a lookup, because it is new too.
+        let shared = rooms.into_iter().map(|room| namespace.rooms.intern(room));
+        let rooms: Vec<Arc<str>> = std::iter::once(own_room.into()).chain(shared).collect();
+        namespace.rooms.enter_private(&rooms[0], id, is_subscriber);
+        for room in &rooms[1..] {
+            namespace.rooms.enter(room, id, is_subscriber, true);
+        }
+        (Arc::clone(&namespace.name), rooms)
     }
 
     pub(super) fn complete_setup(
