@@ -22,7 +22,7 @@
 //! - `cors`: CORS headers and preflight requests.
 //! - `bundle`: the official browser client's files.
 
-pub mod port;
+mod port;
 mod settings;
 mod shared;
 
@@ -56,12 +56,9 @@ mod bundle;
 #[cfg(test)]
 mod tests;
 
-pub use addresses::Addresses;
 pub(crate) use addresses::{network_of, user_at};
-pub use bundle::{BundleError, ClientBundle};
-pub use compression::Compression;
+pub use bundle::BundleError;
 pub use cors::Cors;
 pub use port::{ClientPort, ClientPortParts};
-pub use roomcast_platform::tls::TlsPort;
-pub use settings::{ENGINE_PATH, HttpSettings};
+pub use settings::HttpSettings;
 pub use shared::Readiness;

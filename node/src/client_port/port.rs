@@ -38,9 +38,8 @@ use super::listener::{Accepted, ConnectionLimit, accept_loop, close_with, linger
 use super::preamble;
 use super::remote;
 use super::respond;
-pub use super::settings::ENGINE_PATH;
 use super::settings::HttpSettings;
-pub use super::shared::Readiness;
+use super::shared::Readiness;
 use super::shared::Shared;
 use super::shedding;
 use super::unknown_sids::UnknownSids;

@@ -15,12 +15,12 @@ use super::cors::Cors;
 use crate::config::{HttpSection, Sites, TrustedProxies};
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
-pub const ENGINE_PATH: &str = "/socket.io/";
+const ENGINE_PATH: &str = "/socket.io/";
 
 /// Settings of the Engine.IO path.
 #[derive(Debug, Clone)]
 pub struct HttpSettings {
-    /// The path prefix of Engine.IO requests, by default [`ENGINE_PATH`]. If it does not end with a
+    /// The path prefix of Engine.IO requests, by default `/socket.io/`. If it does not end with a
     /// slash, the trailing slash is optional in requests.
     pub path: String,
     /// The CORS policy.

@@ -31,9 +31,7 @@ const SHARED_WITH_STATE: [&str; 8] = [
 /// Whether the server's own code uses the file's types.
 fn is_checked(source: &Source) -> bool {
     let mut parts = source.path.trim_end_matches(".rs").split('/');
-    source.path.starts_with("node/")
-        && !source.is_test()
-        && !parts.any(|part| part == "examples")
+    source.path.starts_with("node/") && !source.is_test() && !parts.any(|part| part == "examples")
 }
 
 /// The name of the `pub` or `pub(crate)` type that the line defines.

@@ -7,7 +7,7 @@ use roomcast_engine::{SessionHandle, Sid};
 
 use super::polling::{POLLING, begin};
 use super::*;
-use crate::client_port::Compression;
+use crate::client_port::compression::Compression;
 
 fn session(port: &ClientPort, sid: &str) -> SessionHandle {
     let sid = Sid::parse(sid).unwrap();

@@ -10,7 +10,7 @@ use super::forward::{Other, two_of};
 use super::polling::{answer, begin, begin_get, get, post, reply};
 use super::upgrade::{expect_closed, hear, probed, say, upgraded, websocket};
 use super::*;
-use crate::client_port::Addresses;
+use crate::client_port::addresses::Addresses;
 use crate::config::{CountedAddresses, RatesSection, ServeConfig};
 
 const UNKNOWN: &str = r#"{"code":1,"message":"Session ID unknown"}"#;

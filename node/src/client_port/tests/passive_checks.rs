@@ -5,7 +5,7 @@ use roomcast_engine::Denied;
 
 use super::polling::{POLLING, answer, begin, begin_post, get, post};
 use super::*;
-use crate::client_port::Addresses;
+use crate::client_port::addresses::Addresses;
 use crate::config::{CountedAddresses, RatesSection, TrustedProxies};
 use crate::socketio::{Door, Gate};
 

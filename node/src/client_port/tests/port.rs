@@ -3,7 +3,7 @@
 use roomcast_platform::memory::Memory;
 
 use super::*;
-use crate::client_port::Addresses;
+use crate::client_port::addresses::Addresses;
 use crate::config::{CountedAddresses, RatesSection, ServeConfig};
 
 /// Unknown query parameters are stored with the handshake.

@@ -9,7 +9,7 @@ use http::HeaderValue;
 
 use super::polling::POLLING;
 use super::*;
-use crate::client_port::ClientBundle;
+use crate::client_port::bundle::ClientBundle;
 use crate::config::CLIENT_BUNDLE_FILES;
 
 pub(super) fn port_with_http(http: HttpSettings) -> ClientPort {

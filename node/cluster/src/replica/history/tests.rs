@@ -9,6 +9,8 @@ use roomcast_proto::command::{
 use roomcast_proto::kept::trim;
 use roomcast_state::{COMMAND_VERSION, Payload};
 
+use roomcast_state::GroupState;
+
 use super::*;
 
 /// The overhead of a frame in addition to its payload.
