@@ -9,6 +9,7 @@ use std::time::Duration;
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Role};
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::{data_files, http, replicas};
+use roomcast_platform::files::read_json;
 use tokio::time::timeout;
 
 use super::want::{LATER, Want};
@@ -128,8 +129,7 @@ fn restore(cluster: &Cluster, node: usize) {
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
-    let record = std::fs::read(cluster.data_dir(node).join("memory.json")).unwrap();
-    let record: serde_json::Value = serde_json::from_slice(&record).unwrap();
+    let record: serde_json::Value = read_json(&cluster.data_dir(node), "memory.json").unwrap();
     assert!(record["state_bytes"].as_u64() > Some(0), "{record}");
 }
 
