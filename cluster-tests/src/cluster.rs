@@ -431,25 +431,6 @@ impl Cluster {
         }
     }
 
-    /// Waits until a gateway sends a read to a member, which only a thin gateway does. A gateway
-    /// that starts together with its cluster can be full at first.
-    ///
-    /// # Errors
-    /// On timeout.
-    pub async fn wait_thin(&self, index: usize) -> io::Result<()> {
-        let deadline = Instant::now() + COUNTED_WITHIN;
-        while Instant::now() < deadline {
-            let _response = http::get(self.api(index), "/v1/rooms?namespace=/").await;
-            let metrics = self.metrics(index).await;
-            if http::metric(&metrics, "roomcast_gateway_queries_total", &[]) > 0.0 {
-                return Ok(());
-            }
-            sleep(POLL).await;
-        }
-        let text = format!("node {} is not a thin gateway", index + 1);
-        Err(io::Error::new(io::ErrorKind::TimedOut, text))
-    }
-
     /// Index of the node that leads a group, by the highest term that any running node knows.
     ///
     /// # Errors

@@ -86,7 +86,6 @@ impl Nodes {
             confine(&cluster, index, &cgroups, &clock)?;
         }
         wait_ready(&cluster, &clock).await?;
-        cluster.wait_thin(GATEWAY).await?;
         let haproxy = match plan.entry {
             Entry::Haproxy => Some(reference.haproxy(&cluster).await?),
             _ => None,
