@@ -80,9 +80,9 @@ fn decode(line: usize, part: &str) -> Result<Block, String> {
     }
     let block = pem::parse(format!("{BEGIN}{part}")).map_err(|error| match error {
         PemError::MalformedFraming => damaged(line, "its END line is missing"),
-        PemError::InvalidData(_) | PemError::InvalidHeader(_) => {
-            damaged(line, "its contents are not base64")
-        }
+        PemError::InvalidData(_) => damaged(line, "its contents are not base64"),
+        // The crate takes the lines above an empty one for headers.
+        PemError::InvalidHeader(_) => damaged(line, "it has an empty line"),
         _ => damaged(line, "its BEGIN and END lines do not match"),
     })?;
     // OpenSSL's traditional format marks encryption with this header (RFC 1421).
@@ -143,6 +143,7 @@ mod tests {
             ),
             (A.replace('\n', "\\n"), "line 1: its contents are not"),
             (A.replace("AQID", "A*ID"), "line 1: its contents are not"),
+            (A.replace("BA==", "\nBA=="), "line 1: it has an empty line"),
             (A.replace("END A", "END B"), "do not match"),
             ("0\u{82}\0".to_owned(), "is binary"),
         ] {

@@ -37,7 +37,7 @@ fn an_unusable_key_is_rejected_with_its_cause_at_a_reload_too() {
     let line = rsa.lines().nth(2).unwrap();
     for (text, cause) in [
         (
-            p256.clone() + &rsa.replace(line, ""),
+            p256.clone() + &rsa.replace(&format!("{line}\n"), ""),
             "line 5 that is damaged",
         ),
         (p256.replace("9W7c", "9W7d"), "point on its curve"),
