@@ -13,9 +13,9 @@
 
 /// A feature level, as apply sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Level(pub(crate) u32);
+pub(crate) struct FeatureLevel(pub(crate) u32);
 
-impl Level {
+impl FeatureLevel {
     /// Whether an entry of this level is applied with an old rule.
     pub(crate) fn replays(self, rule: OldRule) -> bool {
         self.0 < rule.replaced_at()

@@ -4,7 +4,7 @@
 //! reached [`ENTRY_WORK_MAX`]. The backlog stops after it has spent its [`Allowance`]. What a step
 //! adds to each of them is part of the format, because it decides where all replicas stop.
 
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 
 /// The allowance of an entry that is not a batch. One unit is about the cost of ending one room
 /// membership. Part of the format.
@@ -56,7 +56,7 @@ impl WorkMeter {
     };
 
     /// Returns the meter of an entry. `operations` is the size of its batch, if it is one.
-    pub(crate) fn of_entry(level: Level, operations: Option<usize>) -> Self {
+    pub(crate) fn of_entry(level: FeatureLevel, operations: Option<usize>) -> Self {
         if let old_rule @ Some(_) = level.replayed(OldRule::UnslicedBacklog) {
             return Self {
                 old_rule,
@@ -97,7 +97,7 @@ impl WorkMeter {
     }
 
     /// Returns what operations may still do.
-    pub(crate) fn for_operations(&self, level: Level) -> Allowance {
+    pub(crate) fn for_operations(&self, level: FeatureLevel) -> Allowance {
         if level.replays(OldRule::UnboundedEntries) {
             return Allowance::UNLIMITED;
         }

@@ -60,7 +60,7 @@ pub(crate) use self::patterns::Patterns;
 use self::table::Table;
 use crate::features::SERVED_LEVEL_MIN;
 use crate::format::{wire_enum, wire_struct};
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 
 /// The most memory for a group's rules, which is enough for 40,000 short names. A change that would
 /// grow them beyond it is rejected. Part of the format.
@@ -259,7 +259,7 @@ impl Fences {
     /// If these fences forbid the change.
     pub fn check(&self, change: &ChangeFences) -> Result<(), FenceConflict> {
         self.clone()
-            .apply(change, 0, Level(SERVED_LEVEL_MIN))
+            .apply(change, 0, FeatureLevel(SERVED_LEVEL_MIN))
             .map(drop)
     }
 
@@ -269,7 +269,7 @@ impl Fences {
         &mut self,
         change: &'a ChangeFences,
         index: u64,
-        level: Level,
+        level: FeatureLevel,
     ) -> Result<(Patterns<'a>, usize), FenceConflict> {
         let action = change.action();
         let patterns = match action {

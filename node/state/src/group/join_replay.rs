@@ -30,7 +30,7 @@ use super::{GroupState, OpContext, StateView};
 use crate::effects::{JoinOutcome, OpResult, Refusal};
 use crate::footprint;
 use crate::namespaces::NamespaceState;
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 use crate::sessions::{CLOSED_INTERVALS_MAX, ReplayPoint, ReplayedInterval, Session};
 
 impl GroupState {
@@ -211,7 +211,12 @@ pub(super) fn replay_point(
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.
-fn before_last(namespace: &NamespaceState, room: &str, count: usize, level: Level) -> Position {
+fn before_last(
+    namespace: &NamespaceState,
+    room: &str,
+    count: usize,
+    level: FeatureLevel,
+) -> Position {
     let track = namespace.rooms.get(room).map(|room| &room.track);
     let first = track.and_then(|track| {
         if level.replays(OldRule::NoticesAreOrdinaryEvents) {

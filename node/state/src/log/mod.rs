@@ -17,7 +17,7 @@ use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
 use crate::features::ACCEPTED_LEVEL_MAX;
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 
 /// The maximum log time (146,000 years), chosen so that adding a window cannot overflow.
 const LOG_TIME_MAX_US: u64 = 1 << 62;
@@ -79,7 +79,7 @@ pub(crate) struct LogHead {
     identity: Option<GroupIdentity>,
     lineage: Lineage,
     /// The feature level that all members are known to support.
-    level: Level,
+    level: FeatureLevel,
     assigned_node: GivenNode,
     lost_writes: LostWrites,
 }
@@ -113,7 +113,7 @@ impl LogHead {
         &self.lineage
     }
 
-    pub(crate) fn level(&self) -> Level {
+    pub(crate) fn level(&self) -> FeatureLevel {
         self.level
     }
 
@@ -203,12 +203,12 @@ impl LogHead {
             group: bootstrap.group,
             table: table.into(),
         });
-        self.level = Level(bootstrap.feature_level);
+        self.level = FeatureLevel(bootstrap.feature_level);
         bootstrap.group
     }
 
     pub(crate) fn raise_level(&mut self, level: u32) {
-        self.level = self.level.max(Level(level));
+        self.level = self.level.max(FeatureLevel(level));
     }
 
     /// Assigns a node id, unless the same or a higher id was already assigned.
@@ -259,14 +259,14 @@ impl LogHead {
         &mut self,
         epoch: u64,
         lineage: Lineage,
-        level: Level,
+        level: u32,
         assigned_node: GivenNode,
     ) {
         if let Some(identity) = &mut self.identity {
             identity.epoch = epoch;
         }
         self.lineage = lineage;
-        self.level = level;
+        self.level = FeatureLevel(level);
         self.assigned_node = assigned_node;
     }
 
@@ -298,7 +298,7 @@ impl LogHead {
         if is_too_new && self.identity.is_some() {
             return Err(SnapshotError::Invalid("feature level"));
         }
-        self.level = Level(level);
+        self.level = FeatureLevel(level);
         Ok(())
     }
 

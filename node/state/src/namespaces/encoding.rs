@@ -8,7 +8,7 @@ use super::namespace::NamespaceState;
 use super::reserved_pins::ReservedPins;
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire};
 use crate::group_settings::GroupSettings;
-use crate::old_rules::Level;
+use crate::old_rules::FeatureLevel;
 use crate::rooms::{RoomNumbers, RuleBounds, Tombstones};
 use crate::sessions::Session;
 use crate::settings::{RoomRules, Settings};
@@ -78,7 +78,7 @@ impl NamespaceTable {
         &self,
         from: &mut ValueReader<'_>,
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) -> Decoded<(NamespaceState, Vec<Arc<str>>)> {
         let mut namespace = self.new_namespace(from.text()?, from.position()?, settings, level);
         let rooms = namespace.read(from)?;

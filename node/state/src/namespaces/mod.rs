@@ -29,7 +29,7 @@ use crate::collections::Timers;
 use crate::footprint::{Footprint, SessionFootprint};
 use crate::group_settings::GroupSettings;
 use crate::invariant::{Checked, ensure};
-use crate::old_rules::Level;
+use crate::old_rules::FeatureLevel;
 use crate::retention::EventMeta;
 use crate::rooms::{RuleBounds, Tombstones};
 use crate::sessions::{Session, SessionTable};
@@ -145,7 +145,7 @@ impl NamespaceTable {
         &mut self,
         name: &str,
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) -> &mut NamespaceState {
         if !self.by_name.contains_key(name) {
             let low_water_mark = self.tombstones.take(name);
@@ -163,7 +163,7 @@ impl NamespaceTable {
         name: Arc<str>,
         low_water_mark: Position,
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) -> NamespaceState {
         let by_rule = self.rule_bounds.of_namespace(&name, low_water_mark);
         NamespaceState::new(name, (low_water_mark, by_rule), settings, level)

@@ -11,7 +11,7 @@ use crate::footprint;
 use crate::footprint::{Footprint, SessionFootprint, Usage};
 use crate::group_settings::GroupSettings;
 use crate::invariant::{Checked, ensure};
-use crate::old_rules::Level;
+use crate::old_rules::FeatureLevel;
 use crate::retention::{RetainedEvents, Transitions};
 use crate::rooms::{RoomTable, RuleBounds};
 use crate::sessions::{NamespaceSessions, Session, SessionTable};
@@ -64,7 +64,7 @@ impl NamespaceState {
         name: Arc<str>,
         (low_water_mark, by_rule): (Position, RuleBounds),
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) -> Self {
         Self {
             sessions: NamespaceSessions::default(),

@@ -10,7 +10,7 @@ use super::NamespaceTable;
 use super::namespace::NamespaceState;
 use crate::effects::Refusal;
 use crate::group_settings::GroupSettings;
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 use crate::sessions::SubscriberName;
 use crate::settings::Settings;
 
@@ -30,7 +30,7 @@ impl NamespaceState {
         &self,
         name: &SubscriberName,
         settings: &Settings,
-        level: Level,
+        level: FeatureLevel,
     ) -> bool {
         let all = self.sessions.subscribers();
         let limit = settings.subscribers_max as usize;
@@ -66,7 +66,7 @@ impl NamespaceTable {
         name: &str,
         identity: Option<&str>,
         settings: &Settings,
-        level: Level,
+        level: FeatureLevel,
     ) -> Result<(), Refusal> {
         if level.replays(OldRule::NoShares) {
             return Ok(());
@@ -96,7 +96,7 @@ impl NamespaceTable {
         name: &str,
         identity: Option<&str>,
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) {
         if level.replays(OldRule::NoShares) {
             return;

@@ -37,7 +37,7 @@ use crate::eviction::{Capacity, FairQueue, in_log_order};
 use crate::footprint;
 use crate::footprint::Usage;
 use crate::group_settings::GroupSettings;
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 use crate::rooms::RoomTable;
 use crate::settings::RetentionPolicy;
 use crate::work::Allowance;
@@ -94,7 +94,7 @@ impl RetainedEvents {
         namespace: &str,
         low_water_mark: Position,
         settings: &GroupSettings,
-        level: Level,
+        level: FeatureLevel,
     ) -> Self {
         let mut events = Self {
             queue: FairQueue::new(settings.event_capacity()),

@@ -3,12 +3,12 @@
 use roomcast_proto::command::{self, MemoryLimit};
 
 use crate::group::GroupState;
-use crate::old_rules::{Level, OldRule};
+use crate::old_rules::{FeatureLevel, OldRule};
 use crate::settings::Settings;
 
 impl GroupState {
     /// The order of the conversions is part of the format.
-    pub(in crate::group) fn end_old_rules(&mut self, before: Level) {
+    pub(in crate::group) fn end_old_rules(&mut self, before: FeatureLevel) {
         let level = self.data.log.level();
         let ends = |rule| before.replays(rule) && !level.replays(rule);
         if ends(OldRule::InexactRoomRules) {

@@ -14,7 +14,6 @@ use crate::fences::{Fence, Fences};
 use crate::group::{GroupState, StateView};
 use crate::group_settings::GroupSettings;
 use crate::log::{GivenNode, LogHead};
-use crate::old_rules::Level;
 use crate::sessions::{Presence, Session};
 use crate::settings::Settings;
 
@@ -349,7 +348,7 @@ impl LocalState {
 
 impl Thin {
     fn set_header(&mut self, state: &mut StateView, header: Contents) {
-        let level = Level(header.feature_level);
+        let level = header.feature_level;
         state
             .log
             .follow_header(header.epoch, header.lineage, level, header.assigned_node);
