@@ -14,7 +14,6 @@
 - retention_count
 - retention_grace
 - retention_min
-- room_name_bytes_max
 - rooms_per_socket_max
 - sessions_per_identity_max
 - sessions_per_identity_policy

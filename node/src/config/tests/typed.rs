@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn a_file_that_is_not_understood_is_the_only_error() {
-    for file in ["node_id = 1\nzone = ", "\u{0}"] {
+    for file in ["node_id = 1\nzone = ", "[cluster"] {
         let ConfigErrors(errors) = check(&[], &[("ROOMCAST_LEASE", "x")], file).unwrap_err();
         assert_eq!(errors.len(), 1, "{errors:?}");
         assert!(
