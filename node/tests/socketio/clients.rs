@@ -117,10 +117,9 @@ async fn a_client_with_a_pid_resumes_regardless_of_its_detected_library() {
     node.die().await;
 }
 
-/// Its users may not know of `roomcast=1`. rust_socketio, which cannot use offsets, says the same
-/// at its handshake.
+/// rust_socketio, which cannot use offsets, sends the same handshake.
 #[tokio::test]
-async fn our_client_of_the_first_release_resumes_and_rust_socketio_is_left_alone() {
+async fn a_client_without_identifying_headers_resumes_and_rust_socketio_is_left_alone() {
     let node = one_node(Options::default()).await;
     let address = node.port.local_addr();
     let query = "EIO=4&transport=websocket";

@@ -67,7 +67,8 @@ async fn pending_joins_and_publishes_count_towards_the_room_limit() {
     .await;
     for (namespace, event) in [("/evil", "publish"), ("/acme", "join")] {
         let mut eve = Tab::open(&node, namespace, "eve").await;
-        let request = |id: usize| json!([event, Vec::from_iter(id * 20..id * 20 + 20), "e"]);
+        let name = (event == "publish").then_some("e");
+        let request = |id: usize| json!([event, Vec::from_iter(id * 20..id * 20 + 20), name]);
         assert_eq!(eve.accepted(20, request).await, 8, "{event}");
         let mut ada = Tab::open(&node, namespace, "ada").await;
         assert_eq!(ada.accepted(1, |_| json!(["join", "new"])).await, 1);

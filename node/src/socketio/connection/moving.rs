@@ -292,7 +292,7 @@ fn token_to_wire(session_token: &SessionToken) -> MovedToken {
         expires_s: token.expires_s,
         issued_s: token.issued_s,
         id: token.id.clone(),
-        signer: Some(token.signer),
+        signer: token.signer,
         age_ms: u64::try_from(session_token.age().as_millis()).unwrap_or(u64::MAX),
     }
 }
@@ -308,7 +308,7 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         // The log has accepted this token, and revokes it by its own issue time.
         lead_s: 0,
         id: moved.id,
-        signer: moved.signer?,
+        signer: moved.signer,
     };
     let age = Duration::from_millis(moved.age_ms);
     Some(SessionToken::new(authenticator, Arc::new(token), age))
@@ -387,7 +387,11 @@ impl Slot {
 
 #[cfg(test)]
 mod tests {
+    use roomcast_platform::clock::unix_time;
+
     use super::*;
+    use crate::auth::jwt::testing::{claims_at, token_by_secret};
+    use crate::auth::tokens::TokenVerifier;
 
     #[test]
     fn a_handshake_round_trips_through_the_wire_format() {
@@ -424,11 +428,14 @@ mod tests {
         assert!(handshake_from_wire(&client).is_none());
     }
 
-    fn authenticator() -> Authenticator {
+    fn verifier() -> Arc<TokenVerifier> {
         let secrets = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&secrets, crate::auth::jwt::testing::SECRET).unwrap();
-        let tokens = crate::auth::tokens::TokenVerifier::from_secrets(secrets.path()).unwrap();
-        Authenticator::new(tokens, |_| false)
+        TokenVerifier::from_secrets(secrets.path()).unwrap()
+    }
+
+    fn authenticator() -> Authenticator {
+        Authenticator::new(verifier(), |_| false)
     }
 
     fn moved_token(expires_s: u64) -> MovedToken {
@@ -438,24 +445,32 @@ mod tests {
             issued_s: Some(1),
             id: None,
             age_ms: 5,
-            signer: Some(1),
+            signer: 1,
         }
     }
 
     #[tokio::test]
     async fn a_moved_token_keeps_its_signer() {
         let moved = MovedToken {
-            signer: Some(7),
+            signer: 7,
             ..moved_token(9)
         };
         let token = token_from_wire(moved, authenticator()).unwrap();
-        assert_eq!(token_to_wire(&token).signer, Some(7));
+        assert_eq!(token_to_wire(&token).signer, 7);
     }
 
     #[tokio::test]
     async fn a_token_that_never_expires_has_a_distant_deadline() {
+        // A token whose signing key is unknown has a near deadline.
+        let claims = claims_at(unix_time().as_secs(), serde_json::json!({}));
+        let verified = verifier().verify(&token_by_secret(&claims)).await;
+        let signer = verified.ok().unwrap().signer;
         for expires_s in [i64::MAX as u64, u64::MAX] {
-            let token = token_from_wire(moved_token(expires_s), authenticator()).unwrap();
+            let moved = MovedToken {
+                signer,
+                ..moved_token(expires_s)
+            };
+            let token = token_from_wire(moved, authenticator()).unwrap();
             let next_year = Instant::now() + Duration::from_secs(366 * 86_400);
             assert!(token.deadline() > next_year);
         }

@@ -1,7 +1,6 @@
 //! Tests the hand-off of a client from one Engine.IO session to another, on a single node.
 
 use bytes::Bytes;
-use prost::Message as _;
 use roomcast_engine::moving::Departed;
 use roomcast_engine::{Message, SessionHandle};
 
@@ -232,26 +231,5 @@ async fn a_move_asks_the_client_to_renew_each_open_presence_subscription() {
     ]);
     assert_eq!(fields, json!(["presence", "open", true, 1]));
     drop((departed, client));
-    node.end().await;
-}
-
-#[tokio::test]
-async fn a_socket_from_an_older_node_gets_the_metadata_that_it_asked_for() {
-    let node = Node::start(Namespaces::closed().open("/", Pubsub::default())).await;
-    let (mut client, _old) = joined(&node).await;
-    let Departed { state, left } = depart(&mut client).await;
-    drop(client);
-    let mut moved = roomcast_proto::peer::MovedClient::decode(state).unwrap();
-    moved.sockets[0].auth = r#"{"meta":true}"#.into();
-    let new = session(FRAMES);
-    let adopted = node
-        .acceptor()
-        .adopt(moved.encode_to_vec().into(), new.clone())
-        .unwrap();
-    assert!(adopted.in_place.await);
-    left.taken();
-    let io = Io::new(Arc::clone(&node.cluster), "/".into());
-    io.emit("e", ()).await.unwrap();
-    assert!(hear(&node, &new).await[0].contains(r#""origin":"server""#));
     node.end().await;
 }
