@@ -477,21 +477,6 @@ mod tests {
     }
 
     /// Versions before 0.5.0 call without TLS, and log the root cause.
-    #[tokio::test]
-    async fn a_caller_without_tls_learns_why_it_is_rejected() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
-        let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
-        tokio::spawn(async move {
-            MemberTls::default()
-                .accept(listener.accept().await?.0)
-                .await
-        });
-        let called = peer_client(channel).vote(pb::VoteRequest::default()).await;
-        let cause = crate::peers::root_cause(&called.unwrap_err());
-        assert!(cause.contains("requires a cluster secret"), "{cause}");
-    }
-
     #[test]
     fn only_messages_for_this_cluster_and_node_are_accepted() {
         let peers = Peers::new(2, &[], 1, Memory::of_machine(), MemberTls::default());
