@@ -45,7 +45,8 @@ schemas! {
         "maxLength": limits::NAMESPACE_NAME_BYTES_MAX,
     }
     RoomName {
-        "description": "A room name of at most 255 bytes, unless the cluster has stored another limit.",
+        "description": "A room name of at most 255 bytes, unless the cluster has stored another \
+            limit.",
         "type": "string",
         "minLength": 1,
         "maxLength": 255,
