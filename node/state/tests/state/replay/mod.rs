@@ -33,7 +33,12 @@ fn folder() -> PathBuf {
 fn files(subfolder: &str) -> Vec<(String, PathBuf)> {
     let entries = fs::read_dir(folder().join(subfolder)).expect("testdata is in the repository");
     let paths = BTreeSet::from_iter(entries.map(|entry| entry.expect("readable").path()));
-    let stem = |path: &Path| path.file_stem().unwrap().to_string_lossy().into_owned();
+    let stem = |path: &Path| {
+        path.file_stem()
+            .expect("a file")
+            .to_string_lossy()
+            .into_owned()
+    };
     paths.into_iter().map(|path| (stem(&path), path)).collect()
 }
 
