@@ -1,4 +1,4 @@
-//! Starts a cluster on the data of a release, and crashes its members at each step of the migration.
+//! Starts a cluster on the data of a release, and crashes members at each step of the migration.
 //!
 //! - Every node that responds to a read has all stored events, at their offsets.
 //! - A node that has served never replays old data again, whatever a crash has discarded.

@@ -57,7 +57,7 @@ mod bundle;
 mod tests;
 
 pub(crate) use addresses::{network_of, user_at};
-pub use bundle::BundleError;
+pub(crate) use bundle::BundleError;
 pub use cors::Cors;
 pub use port::{ClientPort, ClientPortParts};
 pub use settings::HttpSettings;

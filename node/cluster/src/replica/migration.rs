@@ -1,10 +1,8 @@
 //! How far a replica has come from a feature level that is only replayed.
 //!
-//! | Stage | The state | Ends when |
-//! |---|---|---|
-//! | `Replaying` | Applies old entries with their old rules, and has no encoding | The leader's `RaiseLevel` is applied |
-//! | `Raised` | Follows today's rules, but a restart would replay old entries | A snapshot is on disk |
-//! | `Done` | May be served | |
+//! 1. `Replaying`: the state applies old entries with their old rules, and has no encoding.
+//! 2. `Raised`: it follows today's rules, but a restart would still replay old entries.
+//! 3. `Done`: a snapshot after the raise is on disk, so the state may be served.
 //!
 //! The stage is not stored, because a restart derives it from the snapshot and the log.
 
