@@ -82,9 +82,9 @@ concurrently("publishes to one room", () => {
     assert.deepEqual(await history(room), range(0, 80));
   });
 
-  it("are sent one at a time to a node that does not offer the order", async (t) => {
+  it("are sent one at a time to a backend whose own `publish` does not offer the order", async (t) => {
     const targets = [];
-    class OldNode extends NodeWebSocket {
+    class WithoutOrder extends NodeWebSocket {
       write(packets) {
         targets.push(...packets.map(({ data }) => data ?? ""));
         super.write(packets);
@@ -93,7 +93,7 @@ concurrently("publishes to one room", () => {
         super.onData(data.replace(/,"after_keys_max":\d+/, ""));
       }
     }
-    const [ada, room] = [await warm(t, { socket: { transports: [OldNode] } }), unique()];
+    const [ada, room] = [await warm(t, { socket: { transports: [WithoutOrder] } }), unique()];
     await Promise.all(range(0, 5).map((value) => ada.client.publish(room, "n", value)));
     assert.deepEqual([await history(room), targets.filter((text) => text.includes("after_keys"))], [range(0, 5), []]);
   });

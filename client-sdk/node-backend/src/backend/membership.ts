@@ -24,7 +24,7 @@ export function nameOf(room: unknown): string {
 export function invalidity(room: string, { limits: { roomNameBytesMax } }: Uplink): string | undefined {
   if (!room || !isEncodable(room)) return "its name is empty or not valid Unicode";
   if (room.startsWith(PRIVATE_PREFIX)) return `names that begin with "${PRIVATE_PREFIX}" are reserved`;
-  return Buffer.byteLength(room) > roomNameBytesMax ? `room_name_bytes_max is ${String(roomNameBytesMax)}` : undefined;
+  return Buffer.byteLength(room) > roomNameBytesMax ? `its name has more than ${String(roomNameBytesMax)} bytes` : undefined;
 }
 
 /** Returns the rooms that can be joined, and reports the others. */
