@@ -6,6 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use roomcast_engine::outbox::{Batch, Written};
 use roomcast_engine::{Counters, Frames, OutboxLimits, SessionHandle, Sid};
+use roomcast_proto::command::{Founding, command::Body};
 use roomcast_proto::socketio::Parser;
 use roomcast_state::{Event, Source};
 use roomcast_types::ids::{Entropy, Pid, Position, SocketId};
@@ -133,7 +134,18 @@ pub(crate) fn event(position: Position, rooms: &[&str], except: &[&str]) -> Even
 
 /// A snapshot in the form that `StateMachine::restore_from` takes.
 pub(crate) fn loaded(
-    snapshot: bytes::Bytes,
-) -> futures_util::future::BoxFuture<'static, Result<bytes::Bytes, roomcast_raft::RestoreError>> {
+    snapshot: Bytes,
+) -> futures_util::future::BoxFuture<'static, Result<Bytes, roomcast_raft::RestoreError>> {
     Box::pin(std::future::ready(Ok(snapshot)))
+}
+
+/// The first command of a log.
+pub(crate) fn founding(feature_level: u32) -> Bytes {
+    crate::propose::encode(Body::Founding(Founding {
+        epoch: 9,
+        table: roomcast_state::default_table(1),
+        settings: Some(Default::default()),
+        feature_level,
+        ..Founding::default()
+    }))
 }

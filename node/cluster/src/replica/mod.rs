@@ -565,7 +565,7 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::testing::loaded;
+    use crate::testing::{founding, loaded};
 
     #[tokio::test]
     async fn apply_waits_for_the_fan_out_after_a_few_large_entries() {
@@ -584,23 +584,12 @@ mod tests {
 
     #[tokio::test]
     async fn other_nodes_read_only_a_bootstrapped_state_of_a_served_level() {
-        use roomcast_proto::command::{Founding, command::Body};
         use roomcast_state::SERVED_LEVEL_MIN;
 
         for feature_level in [SERVED_LEVEL_MIN - 1, SERVED_LEVEL_MIN] {
             let replica = Replica::new(0, mpsc::channel(1).0);
             assert!(replica.check_served().is_err());
-            let founding = Founding {
-                epoch: 7,
-                feature_level,
-                ..Founding::default()
-            };
-            let command = roomcast_proto::command::Command {
-                version: roomcast_state::COMMAND_VERSION,
-                body: Some(Body::Founding(founding)),
-                ..Default::default()
-            };
-            let command = prost::Message::encode_to_vec(&command).into();
+            let command = founding(feature_level);
             replica.apply(vec![Committed { index: 1, command }]).await;
             let is_served = feature_level == SERVED_LEVEL_MIN;
             assert_eq!(replica.check_served().is_ok(), is_served);

@@ -58,13 +58,17 @@ impl Deref for WholeReplica {
 #[cfg(test)]
 mod tests {
     use roomcast_raft::StateMachine;
+    use roomcast_state::FEATURE_LEVEL;
     use roomcast_state::GroupState;
     use roomcast_state::thin::Page;
 
     use super::*;
+    use crate::testing::founding;
 
     #[tokio::test]
     async fn a_replica_either_grants_the_whole_state_or_applies_effects() {
+        let (mut state, founding) = (GroupState::new(), founding(FEATURE_LEVEL));
+        state.apply_entry(1, &founding).unwrap();
         for is_whole in [true, false] {
             let (effects, _applied) = tokio::sync::mpsc::channel(1);
             let memory = roomcast_platform::memory::Memory::unlimited();
@@ -73,7 +77,7 @@ mod tests {
                 false => Replica::new(0, effects).on_gateway(&memory),
             });
             assert_eq!(replica.whole().is_some(), is_whole);
-            let start = Page::encode_start(&GroupState::new(), Vec::new());
+            let start = Page::encode_start(&state, Vec::new());
             assert_eq!(replica.apply_effects(start).await.is_err(), is_whole);
             assert_eq!(replica.whole_view().is_some(), is_whole);
         }

@@ -476,7 +476,6 @@ mod tests {
         assert!(second.is_ok(), "the request got the closed connection");
     }
 
-    /// Versions before 0.5.0 call without TLS, and log the root cause.
     #[test]
     fn only_messages_for_this_cluster_and_node_are_accepted() {
         let peers = Peers::new(2, &[], 1, Memory::of_machine(), MemberTls::default());

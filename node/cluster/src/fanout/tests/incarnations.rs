@@ -77,7 +77,7 @@ impl World {
             group: 0,
             table: roomcast_state::default_table(1),
             settings: Some(Settings::default()),
-            feature_level: 1,
+            feature_level: roomcast_state::FEATURE_LEVEL,
             ..Founding::default()
         };
         world.entry(encode(Body::Founding(founding))).await;
