@@ -24,7 +24,6 @@ struct Client {
     run: &'static Run,
     seat: Rc<Seat>,
     session: Session,
-    transport: Transport,
     /// The client drops its connections until this time.
     storm_until: Duration,
     /// A connection that the client has stopped reading, to resume on another one.
@@ -49,7 +48,6 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         run,
         seat,
         session,
-        transport,
         storm_until: Duration::ZERO,
         abandoned: None,
         late_attempt: None,

@@ -215,7 +215,13 @@ fn every_test_and_metric_that_a_page_names_exists() {
         (word.contains("_per_") || word.contains("_for_"))
             && sources.iter().any(|s| s.text.contains(&quoted))
     };
-    let is_key = |word: &str| keys.contains(&format!("\"{}\"", word.replace('_', "-")));
+    let removed = sources
+        .iter()
+        .find(|s| s.path == "node/src/config/removed.rs");
+    let is_key = |word: &str| {
+        keys.contains(&format!("\"{}\"", word.replace('_', "-")))
+            || removed.unwrap().text.contains(&format!("\"{word}\""))
+    };
     let mut missing = Vec::new();
     let mut found = 0;
     for page in pages() {
