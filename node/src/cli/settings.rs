@@ -70,7 +70,7 @@ pub(super) fn flags(names: &[&str]) -> Vec<Arg> {
     [&*FILE_KEY].into_iter().chain(keys).map(flag).collect()
 }
 
-/// The flag of a setting. Its help also names the range, the default, the variable and the file key.
+/// The flag of a setting. Its help also names its range, default, variable and file key.
 pub(super) fn flag(key: &Key) -> Arg {
     let mut help = key.help.to_owned();
     if let Some(range) = &key.range {
