@@ -115,12 +115,11 @@ impl Cluster {
         let requests = Arc::new(socket_requests(&consensus, start.entropy.bits64()));
         let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
         let (expiries, expired) = Expiries::new();
-        let address = address.filter(|_| consensus.is_gateway());
         let setup = GroupSetup {
             expiries,
             supported_level: start.supported_level,
             node,
-            address: address.unwrap_or_default(),
+            address: address.filter(|_| is_gateway).unwrap_or_default(),
             replicas: replicas.into(),
             window,
             writes: WriteMemory::of(&memory),

@@ -264,11 +264,8 @@ async fn send_other(
                 ..pb::FollowEffectsRequest::default()
             };
             let steps = async {
-                let steps = client
-                    .follow_effects(stream::iter([request]))
-                    .await?
-                    .into_inner();
-                Ok::<_, Status>(steps.take(2).count().await)
+                let steps = client.follow_effects(stream::iter([request])).await?;
+                Ok::<_, Status>(steps.into_inner().take(2).count().await)
             };
             // The node may wait for entries that never come.
             tokio::time::timeout(Duration::from_millis(20), steps)
