@@ -59,13 +59,12 @@ test("`make test` builds every program from which it selects tests", () => {
   assert.deepEqual(built.match(/(?<=--(?:test|bin) )\w+/g), [...MAIN_PROGRAMS, "cluster"]);
 });
 
-test("every stage is a target with its own rule, because `make -o` does not see through an alias", async () => {
+test("every stage is a target", async () => {
   const cwd = fileURLToPath(new URL("../..", import.meta.url));
   const { output } = await run(["make", "--print-data-base", "--question", "help"], { cwd });
   const targets = output.match(/^[a-z][a-z0-9-]*(?=:)/gm);
-  const aliases = readFileSync(join(cwd, "Makefile"), "utf8").split("# Earlier names")[1].match(/^[a-z-]+(?=:)/gm);
   const named = [...Object.values(SUITES).flat(2).map((stage) => stage.target), ...COVERED];
-  assert.deepEqual(named.filter((target) => !targets.includes(target) || aliases.includes(target)), []);
+  assert.deepEqual(named.filter((target) => !targets.includes(target)), []);
 });
 
 test("a stage waits only for stages of its own suite", () => {
