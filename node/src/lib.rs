@@ -58,6 +58,9 @@ pub use auth::jwt;
 pub use cli::serve_config;
 pub use config::ServeConfig;
 pub use roomcast_engine::{Forbidden, Handshake};
+pub use roomcast_proto::offset::Offset;
+pub use roomcast_state::{LifecycleKind, LifecycleRecord, Member, MembersPage};
+pub use roomcast_types::ids::{NodeId, Position, SocketId};
 pub use socketio::{
     Ack, ActiveRevocation, Admission, Answer, Answers, Audience, Binary, Broadcast, Call, Code,
     Connect, ConnectNext, Event, EventNext, ExpiredSession, Extensions, Follow, FollowOptions,

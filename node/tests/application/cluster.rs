@@ -181,7 +181,7 @@ async fn an_application_on_a_gateway_reads_what_a_member_reads() {
     assert_eq!(rooms, [("quiet".into(), 1), ("r".into(), 4)]);
     let (page, _) = io.members("quiet", None, 10, false).await.expect("read");
     assert_eq!(page.members[0].identity.as_deref(), Some("eve"));
-    let unused = roomcast_types::ids::SocketId([7; 16]).to_string();
+    let unused = roomcast::SocketId([7; 16]).to_string();
     let private_rooms = all.iter().map(|socket| (&*socket.id, true, 1));
     for (room, is_private, count) in private_rooms.chain([("r", false, 4), (&*unused, false, 0)]) {
         let expected = json!({ "private": is_private, "count": count });
@@ -313,7 +313,7 @@ async fn operations_include_away_sessions_and_socket_data_is_replicated() {
         .await
         .expect("read")
         .remove(0);
-    let id = roomcast_types::ids::SocketId::parse(&eve.id).expect("an id");
+    let id = roomcast::SocketId::parse(&eve.id).expect("an id");
     io.set_data(id, json!({ "hat": "blue" }))
         .await
         .expect("written");

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use roomcast::Offset;
 use roomcast::{
     Audience, ExpiredSession, Follow, FollowOptions, Followed, Io, Namespace, OperationError,
     ServeConfig, Server, Socket, What,
 };
+use roomcast::{LifecycleKind, LifecycleRecord, SocketId};
 use roomcast_client::Args;
-use roomcast_proto::offset::Offset;
-use roomcast_state::{LifecycleKind, LifecycleRecord};
-use roomcast_types::ids::SocketId;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
