@@ -17,7 +17,7 @@ const REPEATED_SEEDS: u64 = 10;
 const SCENARIO_SEEDS: u64 = 5;
 /// Bugs that the search finds within a few seeds.
 const QUICK_BUGS: [&str; 7] = [
-    "served-before-snapshot",
+    "served-without-snapshot",
     "last-values-expire",
     "granted-vote-not-stored",
     "delivery-after-leave",

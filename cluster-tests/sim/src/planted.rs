@@ -32,7 +32,7 @@ pub(crate) const BUGS: &[&str] = &[
     "copies-keep-epoch",
     "late-attempt-accepted",
     "removal-not-replayed",
-    "served-before-snapshot",
+    "served-without-snapshot",
     // Faults that need scarce resources.
     "state-ignores-memory-limit",
     "replay-reads-whole-batches",

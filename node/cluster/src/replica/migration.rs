@@ -34,7 +34,11 @@ impl Migration {
             self.0.send_replace(Stage::Replaying);
         } else if stage == Stage::Replaying {
             probe!("old level raised");
-            self.0.send_replace(Stage::Raised(state.position().index));
+            self.0
+                .send_replace(match is_planted("served-without-snapshot") {
+                    true => Stage::Done,
+                    false => Stage::Raised(state.position().index),
+                });
         }
     }
 
@@ -66,7 +70,6 @@ impl Migration {
     pub(crate) fn awaited(&self) -> Option<&'static str> {
         match *self.0.borrow() {
             Stage::Replaying => Some("a leader to raise the feature level"),
-            Stage::Raised(_) if is_planted("served-before-snapshot") => None,
             Stage::Raised(_) => Some("a snapshot, which needs free disk space"),
             Stage::Done => None,
         }

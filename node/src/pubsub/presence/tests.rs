@@ -476,7 +476,12 @@ async fn a_change_wakes_only_the_watch_of_its_room() {
 #[tokio::test]
 async fn a_list_of_several_pages_is_exact_although_the_room_changes_meanwhile() {
     const PEOPLE: usize = 300;
-    let node = node().await;
+    // The clients do not respond to pings, and a busy machine needs long to connect them.
+    let config = roomcast_engine::EngineConfig {
+        ping_interval: std::time::Duration::from_secs(3600),
+        ..roomcast_engine::EngineConfig::standard()
+    };
+    let node = Node::start_with(Namespaces::closed().open("/", Pubsub::default()), config).await;
     let status = format!(r#"["status","{}"]"#, "x".repeat(1000));
     let mut crowd = Vec::new();
     for number in 0..PEOPLE {
