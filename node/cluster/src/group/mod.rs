@@ -433,9 +433,7 @@ impl Group {
     /// Whether this node's state keeps up with the group's log, and is the right one.
     pub(crate) fn follows_log(&self) -> bool {
         let consensus = &self.history.consensus;
-        consensus.takes_entries(self.id)
-            && !consensus.has_diverged(self.id)
-            && self.replica.migration.awaited().is_none()
+        consensus.takes_entries(self.id) && !consensus.has_diverged(self.id)
     }
 
     /// Whether the group's leader has no disk space for new events. If another node leads, this is

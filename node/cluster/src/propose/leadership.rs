@@ -335,7 +335,8 @@ impl Leadership {
 
     /// Stamps commands, appends them and returns the last index. The caller holds the lock `order`.
     async fn append(&self, term: u64, commands: &[&Bytes]) -> Result<u64, ProposeError> {
-        let is_open = self.replica.read(StateView::is_served) && self.missing_epoch().is_none();
+        let is_served = self.replica.header().feature_level >= SERVED_LEVEL_MIN;
+        let is_open = is_served && self.missing_epoch().is_none();
         if !is_open && !commands.iter().all(|it| opens_log(it)) {
             return Err(ProposeError::NotLeader(None));
         }

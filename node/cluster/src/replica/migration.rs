@@ -79,34 +79,24 @@ impl Migration {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use roomcast_proto::command::{Command, Founding, RaiseLevel, command::Body};
-    use roomcast_state::GroupState;
-    use roomcast_state::{COMMAND_VERSION, SERVED_LEVEL_MIN};
+    use roomcast_proto::command::{RaiseLevel, command::Body};
+    use roomcast_state::{GroupState, SERVED_LEVEL_MIN};
 
     use super::*;
+    use crate::propose::encode;
+    use crate::testing::founding;
 
-    fn after(state: &GroupState, body: Body) -> GroupState {
-        let command = Command {
-            version: COMMAND_VERSION,
-            body: Some(body),
-            ..Command::default()
-        };
-        let (mut state, index) = (state.clone(), state.position().index + 1);
-        state.apply_command(index, &command).unwrap();
+    fn bootstrapped(feature_level: u32) -> GroupState {
+        let mut state = GroupState::new();
+        state.apply_entry(1, &founding(feature_level)).unwrap();
         state
     }
 
-    fn bootstrapped(feature_level: u32) -> GroupState {
-        let founding = Founding {
-            feature_level,
-            ..Founding::default()
-        };
-        after(&GroupState::new(), Body::Founding(founding))
-    }
-
     fn raised(state: &GroupState) -> GroupState {
-        let feature_level = SERVED_LEVEL_MIN;
-        after(state, Body::RaiseLevel(RaiseLevel { feature_level }))
+        let (mut state, feature_level) = (state.clone(), SERVED_LEVEL_MIN);
+        let raise = encode(Body::RaiseLevel(RaiseLevel { feature_level }));
+        state.apply_entry(2, &raise).unwrap();
+        state
     }
 
     #[test]

@@ -90,8 +90,11 @@ fn renew_all(local: &Arc<LocalGroups>, balancer: &Arc<LeaderBalancer>) {
 }
 
 /// A node that does not follow the log lets its lease expire, so that its clients move to others.
+/// A migration precedes the first lease, so no operation has to check for one.
 fn is_renewable(group: &Group) -> bool {
-    group.pending.is_registered() && group.follows_log()
+    group.pending.is_registered()
+        && group.follows_log()
+        && group.replica.migration.awaited().is_none()
 }
 
 async fn renew_at(

@@ -210,9 +210,8 @@ async fn check(consensus: &Consensus, group: GroupId, snapshots: &mut Snapshots,
         let Mark { index, bytes } = now.applied;
         match snapshot(consensus, group, index, snapshots.snapshot.index).await {
             Ok(index) => snapshots.taken(Mark { index, bytes }),
-            // The snapshot code has already logged this.
-            Err(SnapshotError::NoRoom) => {}
-            Err(SnapshotError::TooEarly) => {}
+            // The snapshot code logs a full disk, and a migration takes its own snapshot.
+            Err(SnapshotError::NoRoom | SnapshotError::TooEarly) => {}
             Err(error) => tracing::warn!(group, %error, "snapshot failed"),
         }
     }
