@@ -24,7 +24,7 @@ pub(crate) struct Tally {
     /// Disconnects.
     pub(crate) broken: u64,
     /// Reconnects that got a new session instead of recovering the old one.
-    pub(crate) anew: u64,
+    pub(crate) unrecovered: u64,
     /// The longest time that a client was disconnected.
     pub(crate) away_max: Duration,
     /// Why publishing stopped early.
@@ -36,7 +36,7 @@ impl Tally {
     /// event once and in order.
     #[must_use]
     pub(crate) fn is_exact(&self) -> bool {
-        let wrong = self.lost + self.doubled + self.swapped + self.anew;
+        let wrong = self.lost + self.doubled + self.swapped + self.unrecovered;
         wrong == 0 && self.published > 0 && self.failure.is_none()
     }
 
@@ -47,7 +47,7 @@ impl Tally {
         self.doubled += other.doubled;
         self.swapped += other.swapped;
         self.broken += other.broken;
-        self.anew += other.anew;
+        self.unrecovered += other.unrecovered;
         self.away_max = self.away_max.max(other.away_max);
     }
 }
@@ -66,7 +66,7 @@ impl fmt::Display for Tally {
             self.doubled,
             self.swapped,
             self.broken,
-            self.anew,
+            self.unrecovered,
             self.away_max.as_secs(),
             self.away_max.subsec_millis() / 100,
         )?;

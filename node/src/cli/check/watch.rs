@@ -210,7 +210,7 @@ async fn listen(
                 let away = since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
                 tally.away_max = tally.away_max.max(away);
                 if !now.recovered {
-                    tally.anew += 1;
+                    tally.unrecovered += 1;
                     let joined = websocket.socket.pubsub().join(&target.room).await;
                     joined.map_err(|error| websocket.failed(error))?;
                 }
