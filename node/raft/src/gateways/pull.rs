@@ -69,7 +69,7 @@ pub(super) async fn run(followed: Arc<FollowedGroup>, peers: Arc<Peers>) {
             continue;
         };
         let began = Instant::now();
-        let ended = pull.follow(node, &sources, has_fallback).await;
+        let ended = pull.follow(node, &mut sources, has_fallback).await;
         if began.elapsed() > RESET_AFTER {
             sources.reset();
             pull.was_sent_back = false;
@@ -141,7 +141,7 @@ impl Pull {
     async fn follow(
         &mut self,
         node: NodeId,
-        sources: &Sources,
+        sources: &mut Sources,
         has_fallback: bool,
     ) -> Result<Departure, Status> {
         let mut stream = self.begin(node, has_fallback).await?;
@@ -183,10 +183,16 @@ impl Pull {
                     has_better = leads && (may_retry || self.has_better(node, sources));
                 }
                 Step::Page(piece) => {
+                    let is_first = followed.status().applied == 0;
                     followed.apply(&mut buffer, piece).await?;
                     // The stream may break before the last piece of a start.
                     if !buffer.is_begun() {
                         self.gap = Gap::None;
+                        // The leader of a new cluster serves first. The gateway would stay there
+                        // if it remembered that the followers had failed.
+                        if is_first {
+                            sources.reset();
+                        }
                     }
                 }
             }
@@ -259,6 +265,56 @@ mod tests {
         passes_over_a_slow_replica(false).await;
     }
 
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_gateway_leaves_the_leader_although_no_follower_could_start_it() {
+        let mut cluster = Cluster::with_long_timeouts(3).await;
+        let (gateway, _) = gateway(&cluster).await;
+        let Role::Gateway(role) = &*gateway.role else {
+            panic!("the node is a member");
+        };
+        // The gateway tries the leader last, so both followers fail first.
+        let [_, _, last] = order_of_attempts(role.peers.node_id());
+        let leader = last as usize - 1;
+        cluster.transfer_leader(0, leader).await;
+        cluster.lasting_leader(0).await;
+        cluster.propose(0, "command").await;
+        cluster.applied(0, 1).await;
+        for slot in 0..3 {
+            *cluster.node(slot).states[0].rejects_starts.lock() = slot != leader;
+        }
+
+        let followed = followed_group(&cluster);
+        let pull = tokio::spawn(run(Arc::clone(&followed), Arc::clone(&role.peers)));
+        until("the gateway follows a follower", || {
+            followed.source_node().is_some_and(|node| node != last)
+        })
+        .await;
+        pull.abort();
+        gateway.shutdown().await;
+        cluster.kill_all().await;
+    }
+
+    /// The order in which a gateway that knows no leader tries three replicas of group 0.
+    fn order_of_attempts(gateway: NodeId) -> [NodeId; 3] {
+        let mut sources = Sources::new(gateway, 0);
+        [(); 3].map(|()| {
+            let node = sources.next(1..=3, None).unwrap();
+            sources.failed(node);
+            node
+        })
+    }
+
+    /// Group 0 on a new gateway that knows the members, but not the leader.
+    fn followed_group(cluster: &Cluster) -> Arc<FollowedGroup> {
+        let followed = Arc::new(FollowedGroup::new(0, Arc::new(Memory::default()), 1 << 20));
+        let members = cluster.members().into_iter();
+        followed.set_status(pb::Standing {
+            members: members.map(|it| (it.id, it.address)).collect(),
+            ..pb::Standing::default()
+        });
+        followed
+    }
+
     /// The gateway starts at the leader, or else at a follower that it then suspects.
     async fn passes_over_a_slow_replica(starts_at_leader: bool) {
         let mut cluster = Cluster::with_long_timeouts(3).await;
@@ -268,12 +324,7 @@ mod tests {
         };
         let peers = Arc::clone(&role.peers);
         // The nodes get their roles in the order in which this gateway tries them.
-        let mut sources = Sources::new(peers.node_id(), 0);
-        let [first, slow, healthy] = [(); 3].map(|()| {
-            let node = sources.next(1..=3, None).unwrap();
-            sources.failed(node);
-            node
-        });
+        let [first, slow, healthy] = order_of_attempts(peers.node_id());
         let leader = if starts_at_leader { first } else { healthy };
         let slot = |node: NodeId| node as usize - 1;
         for group in 0..GROUPS {
@@ -288,12 +339,7 @@ mod tests {
         let lagging = &cluster.node(slot(slow)).consensus;
         until("the disk lags", || lagging.group(0).unwrap().wal.lags()).await;
 
-        let followed = Arc::new(FollowedGroup::new(0, Arc::new(Memory::default()), 1 << 20));
-        let members = cluster.members().into_iter();
-        followed.set_status(pb::Standing {
-            members: members.map(|it| (it.id, it.address)).collect(),
-            ..pb::Standing::default()
-        });
+        let followed = followed_group(&cluster);
         let pull = tokio::spawn(run(Arc::clone(&followed), Arc::clone(&peers)));
         until("the gateway follows the healthy replica", || {
             assert_ne!(followed.source_node(), Some(slow));

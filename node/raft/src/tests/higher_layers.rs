@@ -186,10 +186,14 @@ impl PeerHandler for HigherLayers {
         let started = self.0.get().and_then(Weak::upgrade);
         let started = started.ok_or_else(|| Status::unavailable("this node is starting"))?;
         let Replicas(consensus, states) = &*started;
+        let state = Arc::clone(&states[first.group as usize]);
+        if first.applied == 0 && *state.rejects_starts.lock() {
+            return Err(Status::unavailable("the group waits for its bootstrap"));
+        }
         let reports = consensus.status_reports(first.group, first.applied, first.has_fallback);
         let feed = Feed {
             reports: reports.await?,
-            state: Arc::clone(&states[first.group as usize]),
+            state,
             consensus: consensus.clone(),
             sent: first.applied,
             pieces: VecDeque::new(),

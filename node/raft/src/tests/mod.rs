@@ -61,6 +61,8 @@ pub(super) struct Memory {
     pub(super) restore_began: Mutex<bool>,
     /// The value of [`StateMachine::lacks_entries`].
     pub(super) lacks_entries: Mutex<bool>,
+    /// Whether the replica rejects a gateway that has no state, as it does before its bootstrap.
+    pub(super) rejects_starts: Mutex<bool>,
 }
 
 impl Memory {
