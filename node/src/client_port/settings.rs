@@ -95,10 +95,11 @@ impl HttpSettings {
         self.cors.preflight(request)
     }
 
-    /// Strips the Engine.IO prefix from a request path. Returns `None` if the prefix does not
-    /// match.
+    /// Strips the Engine.IO prefix from a request path. Returns `None` unless the prefix matches
+    /// whole segments, so that `/chat` leaves `/chatrooms` to the application.
     pub(super) fn rest<'a>(&self, path: &'a str) -> Option<&'a str> {
-        path.strip_prefix(&self.path)
+        let rest = path.strip_prefix(&self.path)?;
+        (self.path.ends_with('/') || rest.is_empty() || rest.starts_with('/')).then_some(rest)
     }
 
     /// Builds the sid cookie, if one is configured. The server never reads it.

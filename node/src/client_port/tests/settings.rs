@@ -39,8 +39,9 @@ async fn the_path_is_a_prefix_with_its_slash() {
         ("/ws/", &["/ws/", "/ws/a"], &["/ws", "/socket.io/"]),
         (
             "/socket.io",
-            &["/socket.io", "/socket.io/", "/socket.iox", "/socket.io/x"],
-            &["/socket.i", "/ws"],
+            &["/socket.io", "/socket.io/", "/socket.io/x"],
+            // The Node.js server also takes `/socket.iox`, which hides an application's route.
+            &["/socket.i", "/socket.iox", "/ws"],
         ),
     ] {
         let port = at_path(path);
