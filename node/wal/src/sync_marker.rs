@@ -7,9 +7,8 @@
 //!
 //! The file has a checksum and a second copy (see `node/platform/src/files/small/mod.rs`).
 //!
-//! The copy of `synced` is `synced.copy.unfinished`. Earlier releases update `synced` without its
-//! checksum, and delete files with that suffix. The checksum therefore counts only if the copy
-//! exists.
+//! The checksum counts only if the copy exists, because stored directories without one may have a
+//! `synced` whose checksum is missing or stale.
 //!
 //! Syncing the file would double the syncs of a commit. After a power loss, it can therefore lag by
 //! the kernel's writeback delay, 30 seconds by default. Damage that begins after its position and
@@ -30,8 +29,7 @@ use super::frame::Position;
 use super::segment::UNFINISHED;
 use super::segment_id::SegmentId;
 
-/// Earlier releases update neither the checksum nor the copy. This suffix makes them delete the
-/// copy, so that a rollback is not mistaken for damage.
+/// Stored directories have the copy under this name. Despite its suffix, recovery keeps it.
 pub(super) const COPY_NAME: &str = "synced.copy.unfinished";
 /// The file and its copy, in the directory of the segments.
 pub(super) const NAMES: [&str; 2] = ["synced", COPY_NAME];

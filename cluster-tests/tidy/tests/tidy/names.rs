@@ -8,15 +8,14 @@ use super::{Source, expect_none, sources};
 const EXCEPTIONS: [(&str, &str); 7] = [
     ("Error", "conventional, and always used with its module"),
     ("Result", "conventional, and always used with its module"),
-    ("Handler", "released for Engine.IO and for Socket.IO"),
-    ("RequestError", "released for the engine and the API client"),
-    ("Target", "released for `roomcast check` and for events"),
+    ("Handler", "one for Engine.IO, and one for Socket.IO"),
+    ("RequestError", "the engine's, and the API client's"),
+    ("Target", "that of `roomcast check`, and that of events"),
     ("Thread", "one concept, real and simulated"),
-    ("Payload", "openraft's term, and released in `state`"),
+    ("Payload", "openraft's term, and an event's in `state`"),
 ];
 
-/// Names that `roomcast-state` shares with another crate. Both types of each name are released, so
-/// neither can be renamed. Do not add to this list.
+/// Names that `roomcast-state` shares with another crate. Do not add to this list.
 const SHARED_WITH_STATE: [&str; 8] = [
     "Event",
     "ExpiredSession",

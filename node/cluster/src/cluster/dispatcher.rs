@@ -10,7 +10,7 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use prost::Message;
 use roomcast_engine::Engine;
 use roomcast_platform::late::Late;
-use roomcast_proto::command::{Batch, Command, Op, command::Body, op::Kind as Operation};
+use roomcast_proto::command::{Batch, Command, command::Body};
 use roomcast_proto::peer::{
     AdmitRequest, AdmitResponse, AskRequest, AskResponse, BackendRequest, BackendsSeen,
     ChangeMembersRequest, ChangeMembersResponse, Emit, FollowEffectsRequest, ForwardRequest,
@@ -325,20 +325,11 @@ fn is_supported(command: &Bytes) -> bool {
         None | Some(Body::Kept(_) | Body::NewEpoch(_) | Body::MemoryLimit(_)) => false,
         Some(Body::Batch(batch)) => {
             let batch = Batch::decode(batch);
-            known && batch.is_ok_and(|batch| batch.ops.iter().all(is_complete))
+            known && batch.is_ok_and(|batch| batch.ops.iter().all(|op| op.kind.is_some()))
         }
         Some(Body::Founding(founding)) => known && founding.feature_level <= FEATURE_LEVEL,
         Some(Body::RaiseLevel(raise)) => known && raise.feature_level <= FEATURE_LEVEL,
         Some(_) => known,
-    }
-}
-
-/// Whether the operation has a known kind and, for a publish, includes the payload. The Raft log
-/// must hold the payload.
-fn is_complete(op: &Op) -> bool {
-    match &op.kind {
-        Some(Operation::Publish(publish)) => publish.omitted.is_none(),
-        kind => kind.is_some(),
     }
 }
 

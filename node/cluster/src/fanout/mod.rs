@@ -431,23 +431,19 @@ impl<S: SocketHooks> Fanout<S> {
         let mut encoded = Encoded::new(event, epoch, self.parser, &self.progress.payloads);
         let mut delivered = 0_u64;
         let began = Instant::now();
-        let is_omitted = event.is_omitted();
         let is_suspect = LazyCell::new(|| event.request.is_none() && may_exceed_parser(event));
-        self.index.each_target(
-            event,
-            |recipient @ Recipient { socket, .. }| match is_omitted {
-                // The catch-up decides for each socket.
-                _ if *is_suspect && socket.may_reject_suspect() => socket.miss(event.position),
-                true => socket.miss(event.position),
-                false if socket.meta.is_none() => {
-                    delivered += u64::from(deliver_to(socket, event, None, &mut encoded))
-                }
-                _ => {
+        self.index
+            .each_target(event, |recipient @ Recipient { socket, .. }| {
+                if *is_suspect && socket.may_reject_suspect() {
+                    // The catch-up decides for each socket.
+                    socket.miss(event.position);
+                } else if socket.meta.is_none() {
+                    delivered += u64::from(deliver_to(socket, event, None, &mut encoded));
+                } else {
                     let meta = recipient.view();
                     delivered += u64::from(deliver_to(socket, event, meta.as_ref(), &mut encoded));
                 }
-            },
-        );
+            });
         self.deliveries.increment(delivered);
         self.latency.scanned(began, delivered);
         self.latency

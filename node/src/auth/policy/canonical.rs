@@ -34,7 +34,7 @@ impl Permissions {
                     add(subject, fact);
                 }
             }
-            // An earlier version reads the same header as literal text.
+            // The same header without a binding is literal text.
             if binding.is_some() {
                 add("header", json!("bound"));
             }

@@ -52,14 +52,6 @@ impl Event {
             request: None,
         }
     }
-
-    /// Whether the payload was omitted because this node is a gateway that had no socket for the
-    /// event. The payload is still in the logs of other nodes.
-    #[must_use]
-    pub fn is_omitted(&self) -> bool {
-        // A payload is a JSON array, so it is never empty.
-        self.event.is_empty()
-    }
 }
 
 /// The acknowledgement request of a broadcast.

@@ -61,7 +61,6 @@ fn two_damaged_markers_count_as_a_loss_unless_the_log_is_open() {
 
 #[test]
 fn a_marker_that_an_earlier_release_wrote_is_not_damaged() {
-    assert!(COPY_NAME.ends_with(".unfinished"), "so releases delete it");
     for (position, has_loss) in [(&[0; 8], false), (&[0xff; 8], true)] {
         // The file keeps its length after a rollback.
         for len in [8, 12] {
