@@ -1,5 +1,5 @@
 //! Reads the size of this pod's StatefulSet from the Kubernetes API. A pod may read no other
-//! object.
+//! object. That is one GET, for which `kube` would add about 30 crates.
 
 use std::ffi::OsString;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! Sends requests to one node's HTTP API, over a pool of persistent connections.
+//! Sends requests to one node's HTTP API, over a pool of persistent connections. Unlike
+//! hyper-util's pool, it connects through the `Connector` that the load's sockets use.
 
 use std::io;
 use std::net::SocketAddr;

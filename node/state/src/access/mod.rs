@@ -40,7 +40,7 @@ pub(crate) struct AccessControl {
 }
 
 impl AccessControl {
-    /// Returns the part that a thin gateway holds.
+    /// Returns the part that a gateway holds.
     pub(crate) fn with_fences(fences: Fences) -> Self {
         Self {
             fences,

@@ -1,4 +1,4 @@
-//! Encodes effects for thin gateways, and results for them and for snapshots.
+//! Encodes effects for gateways, and results for them and for snapshots.
 
 use roomcast_types::ids::{Pid, SocketId};
 

@@ -62,6 +62,6 @@ pub struct AckRequest {
     /// The requesting incarnation.
     pub incarnation: Incarnation,
     /// The sockets expected to acknowledge: the connected recipients at the event's position. A
-    /// thin gateway has them only for its own requests.
+    /// gateway has them only for its own requests.
     pub recipients: Option<Recipients>,
 }

@@ -27,7 +27,7 @@ pub struct RecentRequests {
 }
 
 impl RecentRequests {
-    /// Creates the buffer for the sockets that one entry attaches to a thin gateway, which does not
+    /// Creates the buffer for the sockets that one entry attaches to a gateway, which does not
     /// see the requests to other nodes' sockets. It retains no further requests.
     pub(crate) fn given(may_be_acknowledged: bool, missed: Vec<(Arc<Event>, SocketId)>) -> Self {
         let request = |(event, socket)| (event, Recipients::from_iter([socket]));

@@ -1,4 +1,4 @@
-//! The building blocks of snapshots and of the messages to thin gateways. Each component encodes
+//! The building blocks of snapshots and of the messages to gateways. Each component encodes
 //! its own data with them, and `group::snapshot` lists the parts of a snapshot.
 //!
 //! - `codec`: [`ValueWriter`] and [`ValueReader`], for integers, bytes and lists.
@@ -25,7 +25,7 @@ impl Format {
     /// The first format with a lineage. A restored log has at least this format.
     pub(crate) const WITH_LINEAGE: Self = Self(8);
 
-    /// The layout of sessions and settings in the messages to thin gateways.
+    /// The layout of sessions and settings in the messages to gateways.
     pub(crate) const OF_MESSAGES: Self = Self::of_level(SERVED_LEVEL_MIN);
 
     /// Returns the format that has the state of a level. From level 10 on, each level has a number

@@ -1,4 +1,4 @@
-//! The encoding of the values that replicas and thin gateways exchange. It builds on the snapshot
+//! The encoding of the values that replicas and gateways exchange. It builds on the snapshot
 //! encoding, and is part of the format.
 
 use std::sync::Arc;

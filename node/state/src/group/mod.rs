@@ -27,8 +27,8 @@
 //! The state as a whole, mostly through its view:
 //!
 //! - `replay`: reads of event sequences, for replays, history and stream consumers.
-//! - `queries`: all other reads, and the form in which a thin gateway sends reads to a replica.
-//! - `thin`: what a thin gateway receives and holds.
+//! - `queries`: all other reads, and the form in which a gateway sends reads to a replica.
+//! - `thin`: what a gateway receives and holds.
 //! - `snapshot`: the table of a snapshot's parts.
 //! - `invariants`: the checks of all components.
 //!

@@ -66,7 +66,7 @@ struct LostWrites {
 
 wire_struct! { LostWrites { id, position } }
 
-/// What is known of the log as a whole. A thin gateway has all of it except `lost_writes`.
+/// What is known of the log as a whole. A gateway has all of it except `lost_writes`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LogHead {
     /// The index of the last applied entry.
@@ -85,7 +85,7 @@ pub(crate) struct LogHead {
 }
 
 impl LogHead {
-    /// Returns the head of a thin gateway that has received no header yet.
+    /// Returns the head of a gateway that has received no header yet.
     pub(crate) fn with_identity(identity: GroupIdentity) -> Self {
         Self {
             identity: Some(identity),
@@ -248,13 +248,13 @@ impl LogHead {
         self.index += 1;
     }
 
-    /// Moves a thin gateway forward. It may have come from a replica that was further ahead.
+    /// Moves a gateway forward. It may have come from a replica that was further ahead.
     pub(crate) fn follow_mark(&mut self, index: u64, time_us: u64) {
         self.index = self.index.max(index);
         self.time_us = self.time_us.max(time_us);
     }
 
-    /// Takes the values of a header that a thin gateway has received.
+    /// Takes the values of a header that a gateway has received.
     pub(crate) fn follow_header(
         &mut self,
         epoch: u64,

@@ -1,4 +1,4 @@
-//! A thin gateway's copies of its sessions. They are in no index of the state.
+//! A gateway's copies of its sessions. They are in no index of the state.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl Patch {
     }
 }
 
-/// The memory that one more room of a session takes on a thin gateway. The copy and the fan-out's
+/// The memory that one more room of a session takes on a gateway. The copy and the fan-out's
 /// index each have the name. A room of one socket takes about 200 bytes more, and a large room
 /// about 150 bytes less.
 #[must_use]
@@ -92,7 +92,7 @@ pub fn copied_room_bytes(room: &str) -> usize {
 }
 
 impl Session {
-    /// The memory that this session takes on a thin gateway.
+    /// The memory that this session takes on a gateway.
     pub(crate) fn copy_bytes(&self) -> usize {
         let without_rooms = self.footprint().own - footprint::MEMBERSHIP * self.open.len() as u64;
         let rooms = self.rooms().map(|room| copied_room_bytes(room));

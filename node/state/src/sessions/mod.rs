@@ -9,7 +9,7 @@
 //! - `removals`: the removals from rooms that a client may not know of.
 //! - `join_replays`: what a session's joins with a starting point replay.
 //! - `subscribers`, `pins`: durable subscribers, and the events that they keep.
-//! - `copies`: the sessions on a thin gateway.
+//! - `copies`: the sessions on a gateway.
 //! - `encoding`: sessions in snapshots and in messages.
 
 mod by_namespace;

@@ -1,4 +1,4 @@
-//! Drives the one group of a cell, and checks its snapshot and a thin gateway after every entry.
+//! Drives the one group of a cell, and checks its snapshot and a gateway after every entry.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Compares thin gateways with a replica on the same random log: their effects, their copies of
+//! Compares gateways with a replica on the same random log: their effects, their copies of
 //! sessions, and the results of their queries.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
-//! Reads of the state: methods of [`StateView`], and a [`Query`] for each read that a thin gateway
-//! needs. A node with a replica runs a query itself. A thin gateway encodes it and sends it to a
+//! Reads of the state: methods of [`StateView`], and a [`Query`] for each read that a gateway
+//! needs. A node with a replica runs a query itself. A gateway encodes it and sends it to a
 //! replica (docs/internals/design.md, "Reads").
 //!
 //! - `log`: the log's position and time, the settings and the nodes.

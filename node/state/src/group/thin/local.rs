@@ -17,23 +17,23 @@ use crate::log::{GivenNode, LogHead};
 use crate::sessions::{Presence, Session};
 use crate::settings::Settings;
 
-/// How long, in log time, a thin gateway keeps its copy of a session that it no longer owns. The
+/// How long, in log time, a gateway keeps its copy of a session that it no longer owns. The
 /// session's disconnect handlers still read that copy.
 const DEPARTED_US: u64 = 30_000_000;
 /// The most such copies that one page removes.
 const FORGOTTEN_PER_PAGE: usize = 1024;
 
-/// A group's whole state, or the part that a thin gateway holds.
+/// A group's whole state, or the part that a gateway holds.
 ///
 /// Its methods are correct for both. Any other read is a [`crate::queries::Query`].
 #[derive(Debug, Default)]
 pub struct LocalState {
-    /// On a thin gateway, it has only the fields of the header and the copies of sessions.
+    /// On a gateway, it has only the fields of the header and the copies of sessions.
     state: GroupState,
     thin: Option<Box<Thin>>,
 }
 
-/// What a thin gateway holds in place of the other nodes' sessions.
+/// What a gateway holds in place of the other nodes' sessions.
 #[derive(Debug, Default)]
 struct Thin {
     /// The entry after which the header was taken.
@@ -71,7 +71,7 @@ impl From<GroupState> for LocalState {
 }
 
 impl LocalState {
-    /// Returns the whole state, or `None` on a thin gateway.
+    /// Returns the whole state, or `None` on a gateway.
     #[must_use]
     pub fn whole(&self) -> Option<&StateView> {
         self.thin.is_none().then_some(&self.state.data)
@@ -128,7 +128,7 @@ impl LocalState {
         }
     }
 
-    /// Removes the state that a thin gateway had before its last start, as soon as no handler needs
+    /// Removes the state that a gateway had before its last start, as soon as no handler needs
     /// it. Freeing it can be slow.
     pub fn take_former(&mut self) -> Option<StateView> {
         let now_us = self.state.log.time_us();
@@ -217,7 +217,7 @@ impl LocalState {
         self.state.restore_point()
     }
 
-    /// Returns the session of a socket that is or recently was on this node. On a thin gateway it
+    /// Returns the session of a socket that is or recently was on this node. On a gateway it
     /// is a copy, whose past memberships, status and cursor are those of the attach.
     #[must_use]
     pub fn own_session(&self, id: &SocketId) -> Option<&Session> {
@@ -225,7 +225,7 @@ impl LocalState {
         self.state.session_by_id(id).or_else(former)
     }
 
-    /// Whether [`Self::own_session`] has the current generation of a socket's session. A thin
+    /// Whether [`Self::own_session`] has the current generation of a socket's session. A
     /// gateway gets no updates for the sessions of an incarnation that it has lost.
     #[must_use]
     pub fn knows_generation(&self, id: &SocketId) -> bool {
@@ -257,7 +257,7 @@ impl LocalState {
             }
     }
 
-    /// See [`StateView::room_count`]. A thin gateway has the count from its sockets' last
+    /// See [`StateView::room_count`]. A gateway has the count from its sockets' last
     /// operation in the namespace.
     #[must_use]
     pub fn room_count(&self, namespace: &str) -> usize {
@@ -267,7 +267,7 @@ impl LocalState {
         }
     }
 
-    /// Whether [`Self::room_count`] is known. A thin gateway needs a session in the namespace.
+    /// Whether [`Self::room_count`] is known. A gateway needs a session in the namespace.
     #[must_use]
     pub fn knows_room_count(&self, namespace: &str) -> bool {
         self.thin
@@ -282,7 +282,7 @@ impl LocalState {
         thin.is_none_or(|thin| thin.last_change > position)
     }
 
-    /// See [`StateView::gateways`]. A thin gateway has the counts of its last header.
+    /// See [`StateView::gateways`]. A gateway has the counts of its last header.
     #[must_use]
     pub fn gateways(&self) -> Vec<(NodeId, Arc<str>, usize)> {
         match &self.thin {
@@ -291,7 +291,7 @@ impl LocalState {
         }
     }
 
-    /// Counts the connected and the away sessions of all nodes. A thin gateway has the counts of
+    /// Counts the connected and the away sessions of all nodes. A gateway has the counts of
     /// its last header.
     #[must_use]
     pub fn session_counts(&self) -> (usize, usize) {
@@ -301,7 +301,7 @@ impl LocalState {
         }
     }
 
-    /// See [`StateView::last_event`]. A thin gateway has the position of its last header.
+    /// See [`StateView::last_event`]. A gateway has the position of its last header.
     #[must_use]
     pub fn last_event(&self) -> Position {
         match &self.thin {
@@ -330,14 +330,14 @@ impl LocalState {
         resized.into_iter().map(with_bytes).collect()
     }
 
-    /// Returns a thin gateway's copy of a session, and the bytes that it takes.
+    /// Returns a gateway's copy of a session, and the bytes that it takes.
     #[must_use]
     pub fn copy_size(&self, id: &SocketId) -> Option<(&Session, usize)> {
         let copy = self.thin.as_ref().and(self.state.session_by_id(id))?;
         Some((copy, copy.copy_bytes()))
     }
 
-    /// Returns the average size of a thin gateway's copies in a namespace, or 0 without any.
+    /// Returns the average size of a gateway's copies in a namespace, or 0 without any.
     #[must_use]
     pub fn average_copy_bytes(&self, namespace: &str) -> usize {
         let thin = self.thin.as_ref();

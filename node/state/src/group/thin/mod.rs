@@ -1,4 +1,4 @@
-//! Thin gateways, which hold only their own sessions (docs/internals/design.md, "Gateways").
+//! The thin state of a gateway: only its own sessions (docs/internals/design.md, "Gateways").
 //!
 //! - `journal`: what apply records about an entry in addition to its effects.
 //! - `update`: what one entry means for one gateway, and its encoding.
@@ -7,7 +7,7 @@
 //! - `page`: one message from a replica to a gateway.
 //! - `local`: the state on a node, which is either whole or thin.
 //!
-//! A thin gateway applies no entries. Every member keeps a routing table that says which gateways
+//! A gateway applies no entries. Every member keeps a routing table that says which gateways
 //! have connected sessions in each room. After each entry, the member splits the effects into one
 //! *update* per gateway that the entry concerns. The gateway uses its updates to keep a copy of
 //! each of its sessions, which its handlers read.

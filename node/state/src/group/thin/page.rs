@@ -1,4 +1,4 @@
-//! One message from a replica to a thin gateway: how far the log has come, the group's header if it
+//! One message from a replica to a gateway: how far the log has come, the group's header if it
 //! has changed, and the gateway's updates.
 
 use std::sync::Arc;
@@ -93,7 +93,7 @@ pub(super) struct Contents {
     pub(super) fences: Fences,
 }
 
-/// What a thin gateway knows about the sessions of other nodes.
+/// What a gateway knows about the sessions of other nodes.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Summary {
     /// See [`StateView::gateways`].
