@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 
 use super::error::Invalid;
 use super::keys::ProxyKeys;
@@ -68,6 +68,7 @@ impl TrustedProxies {
             let single = item.parse::<IpAddr>().map(IpNet::from);
             single
                 .or_else(|_| item.parse::<IpNet>())
+                .map(canonical)
                 .map_err(|_| invalid)
         });
         Ok(Self {
@@ -89,6 +90,18 @@ impl TrustedProxies {
         self.networks
             .iter()
             .any(|network| network.contains(&address))
+    }
+}
+
+/// Converts an IPv4-mapped range, such as `::ffff:10.0.0.0/104`, because addresses are compared
+/// as IPv4.
+fn canonical(network: IpNet) -> IpNet {
+    match (network, network.network().to_canonical()) {
+        // The network address of a shorter prefix has lost a bit of `::ffff`.
+        (IpNet::V6(mapped), IpAddr::V4(address)) => {
+            Ipv4Net::new_assert(address, mapped.prefix_len() - 96).into()
+        }
+        _ => network,
     }
 }
 
@@ -116,6 +129,17 @@ mod tests {
         }
         let all = TrustedProxies::parse("0.0.0.0/0").unwrap();
         assert!(all.contains([1, 2, 3, 4].into()) && !all.contains("::1".parse().unwrap()));
+        for (range, expected) in [
+            ("::ffff:10.0.0.7", true),
+            ("::ffff:10.0.0.0/104", true),
+            ("::ffff:0.0.0.0/96", true),
+            ("::ffff:11.0.0.0/104", false),
+            ("::ffff:10.0.0.7/95", false),
+            ("::/0", false),
+        ] {
+            let trusted = TrustedProxies::parse(range).unwrap();
+            assert_eq!(trusted.contains([10, 0, 0, 7].into()), expected, "{range}");
+        }
         assert!(TrustedProxies::parse("").unwrap().is_empty());
         for problem in [
             "balancer",
