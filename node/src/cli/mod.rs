@@ -167,7 +167,7 @@ pub(crate) fn command() -> clap::Command {
 /// The entry point of the `roomcast` binary.
 #[must_use]
 pub fn main() -> ExitCode {
-    let parsed = Command::from_arg_matches(&command().get_matches());
+    let parsed = Command::from_arg_matches(&settings::matches(command()));
     let command = parsed.unwrap_or_else(|error| error.exit());
     let outcome = command.run();
     flush_log();

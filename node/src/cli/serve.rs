@@ -31,7 +31,8 @@ For production, see docs/guides/cluster.md and `roomcast serve --help`.";
 /// # Errors
 /// Returns all configuration errors at once.
 pub fn serve_config() -> Result<ServeConfig, ConfigErrors> {
-    let matches = <Args as clap::Args>::augment_args(clap::Command::new("serve")).get_matches();
+    let command = <Args as clap::Args>::augment_args(clap::Command::new("serve"));
+    let matches = settings::matches(command);
     ServeConfig::check(SettingFlags::new(&matches).sources())
 }
 

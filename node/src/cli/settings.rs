@@ -1,8 +1,9 @@
 //! Generates flags from the configuration keys, for the commands that read a node's settings.
 
+use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, FromArgMatches};
 
-use crate::config::{FILE_KEY, KEYS, Key, Sources};
+use crate::config::{FILE_KEY, KEYS, Key, Sources, replacement};
 
 /// The flag of `roomcast dev` that stands for `--restart off`.
 pub(super) const NO_RESTART: &str = "no-restart";
@@ -62,6 +63,20 @@ impl clap::Args for SettingFlags {
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
         command
     }
+}
+
+/// Parses this process's arguments, or exits.
+pub(super) fn matches(command: clap::Command) -> ArgMatches {
+    let parsed = command.try_get_matches();
+    parsed.unwrap_or_else(|error| removed_flag(&error).unwrap_or(error).exit())
+}
+
+/// Says what applies instead of a removed flag, because clap would suggest an unrelated one.
+pub(super) fn removed_flag(error: &clap::Error) -> Option<clap::Error> {
+    let flag = error.get(ContextKind::InvalidArg)?.to_string();
+    let instead = replacement(&flag.strip_prefix("--")?.replace('-', "_"))?;
+    let message = format!("{flag} was removed: {instead}\n");
+    Some(clap::Error::raw(ErrorKind::UnknownArgument, message))
 }
 
 /// `--config`, followed by the flags of the named settings.

@@ -104,3 +104,17 @@ fn every_command_parses_into_its_typed_arguments() {
         assert!(subcommand.get_about().is_some(), "{subcommand}");
     }
 }
+
+#[test]
+fn a_removed_flag_names_what_applies_instead() {
+    let message = |flag| {
+        let error = command().try_get_matches_from(["roomcast", "serve", flag]);
+        settings::removed_flag(&error.unwrap_err()).map(|error| error.to_string())
+    };
+    for flag in ["--peer-tls-cert-file", "--peer-tls-cert-file=peer.pem"] {
+        let message = message(flag).unwrap();
+        let words = "--peer-tls-cert-file was removed: the nodes authenticate each other";
+        assert!(message.contains(words), "{message}");
+    }
+    assert_eq!(message("--retension"), None);
+}

@@ -86,6 +86,7 @@ pub(crate) use offline::RecoverSettings;
 pub(crate) use proxies::ForwardedHeader;
 pub(crate) use proxies::TrustedProxies;
 pub(crate) use rates::CountedAddresses;
+pub(crate) use removed::replacement;
 pub(crate) use role::Role;
 pub(crate) use roomcast_types::namespace_pattern::{Fit, NamespacePattern};
 pub(crate) use scopes::{Scope, TokenNamespaces, covers};

@@ -41,9 +41,15 @@ pub(super) const REMOVED: &[(&str, &str)] = &[
     ),
 ];
 
+/// What applies instead of the setting `name`, if it was removed.
+pub(crate) fn replacement(name: &str) -> Option<&'static str> {
+    let (_, instead) = REMOVED.iter().find(|(removed, _)| *removed == name)?;
+    Some(instead)
+}
+
 /// The error for the setting `name`, if it was removed.
 pub(super) fn error(name: &str, origin: &Origin) -> Option<ConfigError> {
-    let (_, instead) = REMOVED.iter().find(|(removed, _)| *removed == name)?;
+    let instead = replacement(name)?;
     Some(ConfigError {
         key: name.to_owned(),
         origin: Some(origin.clone()),
