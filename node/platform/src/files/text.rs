@@ -23,7 +23,7 @@ pub fn read_large(path: &Path, bytes_max: u64) -> Result<String, String> {
 fn decode(bytes: &[u8]) -> Result<String, String> {
     let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     if text.contains('\0') {
-        return Err("is binary, or UTF-16 without a byte-order mark; expected: UTF-8".to_owned());
+        return Err("is binary, or UTF-16 without a byte-order mark: save it as UTF-8".to_owned());
     }
     if is_malformed {
         let before = text

@@ -1,6 +1,6 @@
 //! Tests which commands of other nodes are accepted.
 
-use roomcast_proto::command::{self, Founding, RaiseLevel};
+use roomcast_proto::command::{self, Founding, Op, RaiseLevel, op::Kind as Operation};
 use roomcast_state::GroupState;
 use roomcast_types::fuzz;
 
