@@ -1,7 +1,7 @@
 # Hidden set-up and assertions for docs/guides/settings.md.
 
 ### start
-for n in 1 2 3; do eventually jq -e '.proposed.retention == "30m"' data$n/settings.json; done
+for n in 1 2 3; do eventually grep -q '"retention": "30m"' data$n/settings.json; done
 
 ### changing-settings
 for n in 1 2 3; do practice_status $n '.settings[] | select(.key == "retention") | .value == "1h"'; done
