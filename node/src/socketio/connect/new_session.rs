@@ -104,8 +104,8 @@ fn first_rooms(plan: &SessionPlan, named_rooms: &[String]) -> Vec<String> {
     rooms.cloned().chain(own).collect()
 }
 
-/// Adds the value of the limit that has rejected a connect.
-fn attach_error(refusal: Refusal, group: &Group) -> AttachError {
+/// Adds the value of the limit that has rejected a connect or a resume.
+pub(super) fn attach_error(refusal: Refusal, group: &Group) -> AttachError {
     group.with_settings(|limits| match refusal {
         Refusal::NamespacesFull => AttachError::NamespacesFull(limits.namespaces_max),
         Refusal::SubscribersFull => AttachError::SubscribersFull(limits.subscribers_max),

@@ -6,12 +6,13 @@ use roomcast_platform::edge::is_planted;
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Resume, resume};
-use roomcast_state::{Refusal, ResumeRefusal, Session};
+use roomcast_state::{ResumeRefusal, Session};
 use roomcast_types::ids::Pid;
 use tokio::time::Instant;
 
 use super::failure::AttachError;
 use super::late::SeenState;
+use super::new_session::attach_error;
 use super::plan::{ResumePlan, SessionPlan, SessionTerms};
 use super::{AttachedSocket, Connecting};
 
@@ -86,9 +87,8 @@ impl Connecting {
                 }))
             }
             Attached::NotRecovered(reason) => failed(reason),
-            Attached::Refused(Refusal::Stale) => Err(AttachError::Late),
-            Attached::Refused(Refusal::Fenced(fence)) => Err(AttachError::Fenced(fence)),
-            Attached::Refused(_) => failed(ResumeRefusal::Invalid),
+            // The session may still be recoverable, for example after a revocation is lifted.
+            Attached::Refused(refusal) => Err(attach_error(refusal, &group)),
             Attached::Failed(failure) => Err(failure.into()),
         }
     }

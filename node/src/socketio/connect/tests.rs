@@ -88,7 +88,12 @@ async fn connect(
     ann: &Ann,
     previous: Option<&LocalSocket>,
 ) -> Result<AttachedSocket, AttachError> {
-    let plan = SessionPlan {
+    let plan = plan(node, ann, previous);
+    connecting(node).attach(&plan, ann.seen).await
+}
+
+fn plan(node: &Node, ann: &Ann, previous: Option<&LocalSocket>) -> SessionPlan {
+    SessionPlan {
         terms: SessionTerms {
             identity: Some("ann".to_owned()),
             token: Some(ann.token.clone()),
@@ -113,8 +118,7 @@ async fn connect(
             rooms: Vec::new(),
             awaits_setup: false,
         },
-    };
-    connecting(node).attach(&plan, ann.seen).await
+    }
 }
 
 #[tokio::test]
@@ -151,6 +155,26 @@ async fn the_recovery_mode_follows_the_setting_the_library_and_the_request() {
             assert_eq!(mode.ok(), expected, "{setting:?} {auth}");
         }
     }
+    drop(connecting);
+    node.end().await;
+}
+
+/// A new session would succeed if the revocation were lifted between the two operations.
+#[tokio::test]
+async fn a_resume_with_a_revoked_token_does_not_fall_back_to_a_new_session() {
+    let node = Node::start(Namespaces::closed()).await;
+    let Ok(AttachedSocket { local: socket, .. }) = connect(&node, &ann(1, "good"), None).await
+    else {
+        panic!("nothing was revoked");
+    };
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
+    io.revoke(Revocation::of_token("bad")).await.unwrap();
+    let plan = plan(&node, &ann(1, "bad"), Some(&socket));
+    let deadline = tokio::time::Instant::now() + roomcast_types::limits::OPERATION_DEADLINE;
+    let (resume, seen) = (plan.resume.as_ref().unwrap(), SeenState::default());
+    let connecting = connecting(&node);
+    let resumed = connecting.resume(&plan.terms, resume, seen, deadline).await;
+    assert!(matches!(resumed, Err(AttachError::TokenRevoked)));
     drop(connecting);
     node.end().await;
 }
