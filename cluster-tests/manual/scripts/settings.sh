@@ -1,7 +1,8 @@
 # Hidden set-up and assertions for docs/guides/settings.md.
 
 ### start
-for n in 1 2 3; do eventually grep -q '"retention": "30m"' data$n/settings.json; done
+# The checksum after the JSON is no input for jq.
+for n in 1 2 3; do eventually jq -en 'input.proposed.retention == "30m"' data$n/settings.json; done
 
 ### changing-settings
 for n in 1 2 3; do practice_status $n '.settings[] | select(.key == "retention") | .value == "1h"'; done
