@@ -2,29 +2,33 @@
 # Development mode accepts every client and every API caller, so all ports are published on 127.0.0.1 only.
 name: roomcast
 
-x-settings: &settings
+x-cluster: &cluster
   ROOMCAST_MODE: development
   ROOMCAST_CONFIG: /etc/roomcast/secret.toml
+  ROOMCAST_INITIAL_CLUSTER: 1=node1:5000,2=node2:5000,3=node3:5000
+
+x-settings: &settings
+  <<: *cluster
   ROOMCAST_DATA_DIR: /var/lib/roomcast/node
   ROOMCAST_CLIENT_ADDR: 0.0.0.0:3000
   ROOMCAST_API_ADDR: 0.0.0.0:4000
   ROOMCAST_PEER_ADDR: 0.0.0.0:5000
-  # Development mode serves only loopback and these hosts, by which other containers reach the cluster.
-  ROOMCAST_CORS_ORIGINS: http://load-balancer,http://node1,http://node2,http://node3
-  ROOMCAST_INITIAL_CLUSTER: 1=node1:5000,2=node2:5000,3=node3:5000
 
-x-node: &node
+x-roomcast: &roomcast
   image: ${ROOMCAST_IMAGE:-roomcast:0.5.0}
-  command: [serve]
   depends_on:
     secret: {condition: service_completed_successfully}
   read_only: true
   restart: unless-stopped
+
+x-node: &node
+  <<: *roomcast
+  command: [serve]
   # A node drains its clients for up to 25 s before it exits.
   stop_grace_period: 40s
   healthcheck:
     # The image has no shell and no curl, so the binary connects to its own node as a client.
-    test: [CMD, roomcast, check, --namespace, /healthcheck, --refusal-is-an-answer]
+    test: [CMD, roomcast, check, --url, "http://127.0.0.1:3000", --namespace, /healthcheck, --refusal-is-an-answer]
     interval: 10s
     timeout: 10s
     retries: 3
@@ -70,6 +74,15 @@ services:
       ROOMCAST_NODE_ID: 3
     ports: ["127.0.0.1:4003:4000"]
     volumes: ["node3:/var/lib/roomcast", "secret:/etc/roomcast:ro"]
+
+  # Creates the cluster if the volumes are empty, and applies compose/cluster.toml whenever that file changes.
+  # The nodes become healthy only after that.
+  document:
+    <<: *roomcast
+    command: [apply, /compose/cluster.toml, --watch, --create]
+    environment: *cluster
+    # The whole folder, because a mounted file stays the old one when an editor replaces it.
+    volumes: ["./compose:/compose:ro", "secret:/etc/roomcast:ro"]
 
   # It checks the nodes itself, so it does not wait for them to start.
   load-balancer:

@@ -21,10 +21,23 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Required: an existing Secret whose key `secret` has the cluster secret, with which the nodes
-# authenticate each other. Nodes read it when they start. Create it with
-# kubectl create secret generic NAME --from-literal=secret=$(openssl rand -hex 32)
+# Required: an existing Secret whose key `secret` has the cluster secret. Pods read that key when they
+# start. The Secret's other keys are the files that the document names as secrets/KEY, and only the
+# watcher mounts them. `roomcast init NAME --kubernetes` writes all of them:
+# kubectl create secret generic NAME --from-file=NAME/secrets
 secret: ""
+
+# The text of the cluster's document: the policy, token keys, API tokens, origins, owners and
+# retention. Set it with --set-file document=NAME/cluster.toml. A change restarts no node. It is
+# stored in a ConfigMap, so keep secrets in the files that it names. Required in production mode.
+document: ""
+# More existing Secrets whose keys the document names as secrets/KEY. All keys must differ. The
+# watcher applies a changed Secret within about two minutes.
+documentSecrets: []
+
+# Lets empty disks start a new cluster. Set it for the first install only: while it is set, the loss
+# of all disks starts an empty cluster. A restore does not need it.
+create: false
 
 # The pods with disks, which are the Raft voters: 1, 3, 5 or 7.
 replicas: 3
@@ -46,8 +59,7 @@ core:
   role: ""
 
 backup:
-  # A CronJob that writes and verifies a backup. It needs api.expose, one location below, and in
-  # production a token with the scope `operate` in api.tokenSecret.
+  # A CronJob that writes and verifies a backup. It needs api.expose and one location below.
   enabled: false
   schedule: "0 2 * * *"
   # For example Europe/Berlin. Empty: the time zone of the Kubernetes control plane.
@@ -146,39 +158,30 @@ gateway:
   # initContainers, drain. {resources: {requests: {cpu: "1"}}}
   pods: {}
   # Overrides of `settings` for the gateways: {sessions_max: 50000}. An empty string removes an
-  # inherited setting or rule.
+  # inherited setting.
   settings: {}
 
-# Server settings, named as in the configuration file but without a section
-# (docs/reference/configuration.md). Helm merges this map, and null removes a setting or a rule.
-# With --reuse-values, Helm can ignore null; use an empty string instead. These settings override
-# extraEnvFrom and a configuration file.
+# The nodes' local settings, named as in the configuration file but without a section
+# (docs/reference/configuration.md). A change restarts the pods. Helm merges this map, and null
+# removes a setting. With --reuse-values, Helm can ignore null; use an empty string instead. These
+# settings override extraEnvFrom and a configuration file.
 #   feature_level_max: 11     # keeps a rollback possible; see "Upgrading" in README.md
-#   retention_count: 2000000
-#   retention_by_room:
-#     "/#inbox:*": 7d
+#   ping_interval_ms: 10000
 settings: {}
 
 configCheck:
   # What a Job validates before each install, upgrade and rollback.
-  # auto: the configuration, as far as its Secrets and files are available at that time.
+  # auto: the nodes' settings, as far as their Secrets and files are available at that time.
   # full: everything; all Secrets, ConfigMaps and volumes must already exist.
-  # policy: only the policy file. none: nothing.
+  # none: nothing.
   scope: auto
 
-# production: access is denied by default. development: any client may join and publish.
-# In production a namespace is served by a backend, a webhook, or the handler that `backends` names.
+# production: clients get only what the document allows. development: any client may join and
+# publish, so the chart rejects an Ingress, an HTTPRoute and a Service that is not ClusterIP.
 mode: production
 
 # The number of Raft groups. It is read only when the cluster is bootstrapped.
 groups: 4
-
-# Limits that the whole cluster shares. They are proposed to the log when a node starts.
-# null: the binary's own default.
-cluster:
-  retention: null          # "10m": how long an event is retained for disconnected clients
-  retentionBytes: null     # "256MiB": per namespace
-  resumeWindow: null       # "2m": how long a disconnected client can recover its session
 
 # The longest expected round trip between pods, for example "300ms" across regions. It scales
 # heartbeats, election timeouts and leases. null: the binary's own default.
@@ -196,8 +199,8 @@ extraArgs: []
 extraEnv: []
 extraEnvFrom: []
 
-# Additions to the pod, in Kubernetes syntax. The nodes reload changed files, so mount whole
-# directories: Kubernetes never updates a `subPath` mount.
+# Additions to the nodes' pods, in Kubernetes syntax. Mount whole directories: Kubernetes never
+# updates a `subPath` mount.
 extraVolumes: []
 extraVolumeMounts: []
 initContainers: []
@@ -218,13 +221,10 @@ ports:
 api:
   # false: the API port listens on loopback only; use `kubectl exec` or `kubectl port-forward`.
   # true: it also listens on the pod's address, behind the Service <name>-api. Backends, HTTP and gRPC
-  # clients, and scrapers of /metrics need this.
+  # clients, and scrapers of /metrics need this. The document's api_token_file has their tokens, and
+  # development mode must have one too.
   expose: false
-  # An existing Secret whose key `tokens` has lines such as `billing publish,read 4f…` (openssl rand
-  # -hex 32). The chart's hooks and jobs need the scopes read and operate. Without it, production
-  # nodes serve only their own pod, except for /metrics. Nodes reload it when it changes.
-  tokenSecret: ""
-  # The endpoints that need no token: none, or some of metrics,openapi. Empty: both. Needs tokenSecret.
+  # The endpoints that need no token: none, or some of metrics,openapi. Empty: both.
   open: ""
 
 tls:
@@ -243,41 +243,6 @@ tls:
 trustedProxies: []
 # The header that these proxies write: x-forwarded-for, forwarded or none. Empty: either header.
 forwardedHeader: ""
-
-clients:
-  # Origins of web pages that may use long-polling (CORS): ["https://app.example.com"], or ["*"].
-  # Empty: only the same origin in production. Development mode serves only loopback, the Services
-  # and these origins and their hosts.
-  origins: []
-  # The accepted issuers of client tokens (JWT), each exactly as in the `iss` claim, for example
-  # ["https://acme.eu.auth0.com/"], and the audience that the tokens must have.
-  issuers: []
-  audience: ""
-  # Key set URLs that replace OpenID discovery: {"ISSUER": "URL"} (docs/guides/permissions.md).
-  jwksUrls: {}
-  # The claim that identifies a user. Empty: sub.
-  identityClaim: ""
-  # Or an existing Secret whose key `secrets` has your own server's signing secrets, one per line
-  # (openssl rand -hex 32). Nodes reload it when it changes.
-  tokenSecret: ""
-  # The clients' permissions: the text of a policy file (docs/guides/permissions.md). Set it with
-  # --set-file clients.policy=policy.toml. A change reaches the nodes within a minute or two.
-  policy: ""
-  # Or an existing ConfigMap with the policy under the key `policy.toml`.
-  policyConfigMap: ""
-
-backends:
-  # What happens to a namespace's clients while no backend serves it: wait, refuse or builtin.
-  # {"/chat": wait, "/lab-*": builtin}; on a command line:
-  # --set-json 'backends.policies={"/chat":"wait"}'
-  policies: {}
-
-webhooks:
-  # Applications that serve namespaces over HTTP: {"/orders": "https://app.example/hooks"}
-  urls: {}
-  # An existing Secret whose key `secrets` has the signing secrets (whsec_…), one per line. Required
-  # in production if `urls` is set.
-  secret: ""
 
 service:
   type: ClusterIP
@@ -325,7 +290,7 @@ httpRoute:
   timeouts: {}
 
 networkPolicy:
-  # With this, only the nodes, gateways and checks of this release reach the peer port.
+  # With this, only the nodes, gateways, watcher and checks of this release reach the peer port.
   enabled: true
   # The sources that may reach the API port with api.expose: a list of NetworkPolicyPeer. Empty: none.
   apiFrom: []

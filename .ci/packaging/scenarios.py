@@ -7,7 +7,6 @@ import http.client
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -27,7 +26,7 @@ APPLIED = {"image", "command", "environment", "volumes", "read_only", "healthche
 APPLIED |= {"user", "depends_on"}
 IGNORED = {"build", "restart", "stop_grace_period"}
 # No port is published on loopback here, so requests name the containers' own addresses.
-ANY_HOST = {"ROOMCAST_CORS_ORIGINS": "*"}
+ANY_HOST = 'cors_origins = "*"\n'
 # A proxy in the environment must not receive these requests.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -91,9 +90,11 @@ class Host:
                 source.mkdir(exist_ok=True)
             else:
                 # A copy, because the umask of the checkout may hide the file from the image's user.
-                source = Path(shutil.copyfile(source, self.folder / source.name))
+                copy = self.folder / f"bind-{source.name}"
+                run("cp", "--recursive", "--no-preserve=mode", source, copy)
+                source = copy
             mounts.append(Mount(source, volume["target"], volume.get("read_only", False)))
-        environment = {**spec.get("environment", {}), **ANY_HOST}
+        environment = spec.get("environment", {})
         container = Container(name, image, self.network, self.folder / name, command, environment)
         container.create(mounts, spec.get("read_only", False))
         return container
@@ -108,8 +109,11 @@ class Host:
 
 def dev(host: Host) -> None:
     """`docker run -p 3000:3000 IMAGE dev`, and then `docker stop`."""
-    container = Container("dev", host.roomcast, host.network, host.folder / "dev", ["dev"], ANY_HOST)
-    container.create([], read_only=False)
+    document = host.folder / "cluster.toml"
+    document.write_text(ANY_HOST)
+    command = ["dev", "--document", "/cluster.toml"]
+    container = Container("dev", host.roomcast, host.network, host.folder / "dev", command)
+    container.create([Mount(document, "/cluster.toml", read_only=True)], read_only=False)
     container.start()
     host.serves(container.url(3000))
     load = ["roomcast-bench", "http://localhost:3000", "--clients=2", "--rate=2", "--duration=1s"]
@@ -119,7 +123,7 @@ def dev(host: Host) -> None:
 
 
 def compose(host: Host) -> None:
-    """`docker compose up`, the loss and return of a node, and then `docker compose stop`."""
+    """`docker compose up`, a changed document, the loss and return of a node, and then `docker compose stop`."""
     specs = json.loads((host.folder / "compose.json").read_text())["services"]
     containers = {name: host.service(name, spec) for name, spec in specs.items()}
     entry = containers["load-balancer"]
@@ -155,18 +159,23 @@ def compose(host: Host) -> None:
             attempt(host.client, "check", "--url", url)
         return metric(node, "roomcast_session_opens_total") > before
 
-    assert all(list(specs[node.name]["depends_on"]) == ["secret"] for node in nodes)
+    watcher = containers["document"]
+    assert all(list(specs[each.name]["depends_on"]) == ["secret"] for each in (watcher, *nodes))
     setup = containers["secret"]
     setup.start()
     assert setup.process and setup.process.wait(120) == 0
     written = (host.folder / "volume-secret/secret.toml").read_text()
     assert re.fullmatch(r"secret = \['[0-9a-f]{64}'\]\n", written)
-    # The load balancer starts first, when no name resolves yet.
-    for container in (entry, *nodes):
+    # The load balancer and the watcher start first, when no name resolves yet.
+    for container in (entry, watcher, *nodes):
         container.start()
     [port] = specs[entry.name]["ports"]
     url = entry.url(port["target"])
     eventually("all nodes are healthy", lambda: all(map(is_healthy, nodes)))
+    # An editor replaces the file.
+    edited = host.folder / "bind-compose/edited"
+    edited.write_text(ANY_HOST)
+    edited.replace(edited.with_name("cluster.toml"))
     host.serves(url)
     consoles = [f"{node.url(specs[node.name]['ports'][0]['target'])}/console/" for node in nodes]
     eventually("all consoles are served", lambda: all("<title>" in get(each) for each in consoles))
@@ -188,6 +197,7 @@ def compose(host: Host) -> None:
     eventually("the node is healthy again", lambda: is_healthy(nodes[0]))
     eventually("the node receives clients again", lambda: is_in_rotation(nodes[0]))
     entry.stop(signal.Signals[specs[entry.name]["stop_signal"]])
+    assert watcher.stop(signal.SIGTERM) == 0
     assert nodes[0].stop(signal.SIGTERM) == 0
 
 

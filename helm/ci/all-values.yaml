@@ -11,12 +11,21 @@ image:
   pullPolicy: Always
   pullSecrets:
     - name: registry-key
-mode: development
+documentSecrets: [tokens, signing-keys]
+document: |
+  retention           = "30m"
+  cors_origins        = ["https://app.example.com"]
+  jwt_audience        = "rooms.example.com"
+  jwt_secret_file     = "secrets/jwt-secret"
+  api_token_file      = "secrets/api-tokens"
+  webhook_secret_file = "secrets/webhook-secrets"
+  webhooks            = { "/orders" = "https://app.example.com/hooks" }
+  backends            = { "/chat" = "chat" }
+
+  ["/"]
+  "lobby"      = "join publish history"
+  "user:{sub}" = "joined"
 groups: 8
-cluster:
-  retention: 30m
-  retentionBytes: 512MiB
-  resumeWindow: 5m
 peerRoundTrip: 300ms
 log: info,roomcast=debug
 settings:
@@ -57,7 +66,6 @@ ports:
   peer: 8082
 api:
   expose: true
-  tokenSecret: api-tokens
   open: metrics,openapi
 tls:
   clientSecret: client-certificate
@@ -67,25 +75,6 @@ trustedProxies: [10.0.0.7, "fd00::/8"]
 forwardedHeader: x-forwarded-for
 restore:
   enabled: true
-clients:
-  origins: ["https://app.example.com"]
-  issuers: ["https://login.example.com/"]
-  jwksUrls: {"https://login.example.com/": "https://keys.example.com/certs"}
-  identityClaim: sub
-  audience: rooms.example.com
-  tokenSecret: client-secrets
-  policy: |
-    ["/"]
-    "lobby"      = "join publish history"
-    "user:{sub}" = "joined"
-backends:
-  policies:
-    /chat: wait
-    "/lab-*": builtin
-webhooks:
-  urls:
-    /orders: https://app.example.com/hooks
-  secret: webhook-secrets
 networkPolicy:
   enabled: false
 service:

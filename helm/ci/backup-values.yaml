@@ -1,7 +1,6 @@
 # A release that starts from a backup in S3.
 api:
   expose: true
-  tokenSecret: api-tokens
 tls:
   apiSecret: api-certificate
   outgoingCaConfigMap: private-cas

@@ -3,10 +3,8 @@ replicas: 5
 core:
   membership: seeds
 settings:
-  jwt_audience: [rooms.example.com]
-  retention_count: 2000000
-  retention_by_room:
-    "/#inbox:*": 7d
+  sessions_max: 2000000
+  api_open: [metrics]
 gateway:
   enabled: true
   settings:
@@ -29,7 +27,6 @@ gateway:
       pool: edge
 api:
   expose: true
-  tokenSecret: api-tokens
 tls:
   apiSecret: api-certificate
 ingress:
@@ -63,9 +60,6 @@ metrics:
       release: prometheus
   dashboard:
     enabled: true
-clients:
-  tokenSecret: client-secrets
-  policyConfigMap: rooms-policy
 test:
   url: https://rooms.example.com
   room: lobby

@@ -1,6 +1,8 @@
 # The smallest: a whole cluster of one node, for a try.
 replicas: 1
 mode: development
+document: ""
+create: true
 antiAffinity: none
 zoneSpread: false
 podDisruptionBudget:

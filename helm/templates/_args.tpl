@@ -25,16 +25,13 @@
 - {{ int64 . | quote }}
 {{- end }}
 {{- if ne $role "gateway" }}
-{{ include "roomcast.clusterArgs" . }}
+- --groups
+- {{ .Values.groups | quote }}
 {{- $backup := include "roomcast.backup" . | fromJson }}
 {{- if and $backup.enabled (ne $backup.maxAge "off") }}
 - --backup-max-age
 - {{ $backup.maxAge | quote }}
 {{- end }}
-{{- end }}
-{{- if .Values.api.tokenSecret }}
-- --api-token-file
-- /etc/roomcast/api/tokens
 {{- end }}
 {{- with .Values.api.open }}
 - --api-open
@@ -54,49 +51,9 @@
 - --forwarded-header
 - {{ . }}
 {{- end }}
-{{- with include "roomcast.origins" . | fromJsonArray }}
-- --cors-origins
-- {{ join "," . | quote }}
-{{- end }}
-{{- with .Values.clients.issuers }}
-- --jwt-issuers
-- {{ join "," . | quote }}
-{{- end }}
-{{- with .Values.clients.jwksUrls }}
-- --jwt-jwks-urls
-- {{ include "roomcast.pairs" . | quote }}
-{{- end }}
-{{- with .Values.clients.identityClaim }}
-- --jwt-identity-claim
-- {{ . | quote }}
-{{- end }}
 {{- if .Values.tls.outgoingCaConfigMap }}
 - --outgoing-ca-file
 - /etc/roomcast/outgoing-ca/ca.crt
-{{- end }}
-{{- with .Values.clients.audience }}
-- --jwt-audience
-- {{ . | quote }}
-{{- end }}
-{{- if .Values.clients.tokenSecret }}
-- --jwt-secret-file
-- /etc/roomcast/clients/secrets
-{{- end }}
-{{- if include "roomcast.policyName" . }}
-- --policy-file
-- /etc/roomcast/policy/policy.toml
-{{- end }}
-{{- with .Values.backends.policies }}
-- --backend-policies
-- {{ include "roomcast.pairs" . | quote }}
-{{- end }}
-{{- with .Values.webhooks.urls }}
-- --webhooks
-- {{ include "roomcast.pairs" . | quote }}
-{{- end }}
-{{- if .Values.webhooks.secret }}
-- --webhook-secret-file
-- /etc/roomcast/webhooks/secrets
 {{- end }}
 {{- end -}}
 
@@ -126,33 +83,6 @@
 {{- end -}}
 {{- end -}}
 
-{{/* What a cluster is founded with, and what its nodes propose to it. */}}
-{{- define "roomcast.clusterArgs" -}}
-- --groups
-- {{ .Values.groups | quote }}
-{{- with .Values.cluster.retention }}
-- --retention
-- {{ . | quote }}
-{{- end }}
-{{- with .Values.cluster.retentionBytes }}
-- --retention-bytes
-- {{ . | quote }}
-{{- end }}
-{{- with .Values.cluster.resumeWindow }}
-- --resume-window
-- {{ . | quote }}
-{{- end }}
-{{- end -}}
-
-{{/* A map as the flags take it: a=b,c=d. */}}
-{{- define "roomcast.pairs" -}}
-{{- $pairs := list -}}
-{{- range $key, $value := . -}}
-{{- $pairs = append $pairs (printf "%s=%s" $key $value) -}}
-{{- end -}}
-{{- join "," $pairs -}}
-{{- end -}}
-
 {{/* The variable with the cluster secret, given (list CONTEXT IS_OPTIONAL). */}}
 {{- define "roomcast.secretVariable" -}}
 - name: ROOMCAST_SECRET
@@ -176,33 +106,12 @@
 {{- join "," $ports -}}
 {{- end -}}
 
-{{/* The allowed origins, as JSON. Development mode serves only loopback and their hosts, so they include the Services. */}}
-{{- define "roomcast.origins" -}}
-{{- $origins := default list .Values.clients.origins -}}
-{{- if and (eq .Values.mode "development") (not (has "*" $origins)) -}}
-{{- range $name := list (include "roomcast.fullname" .) (include "roomcast.apiName" .) -}}
-{{- $host := printf "http://%s" $name -}}
-{{- $origins = append $origins $host -}}
-{{- range list $.Release.Namespace "svc" $.Values.clusterDomain -}}
-{{- $host = printf "%s.%s" $host . -}}
-{{- $origins = append $origins $host -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-{{- toJson $origins -}}
-{{- end -}}
-
-{{/* The flags with which an operator's command reaches the node of its own pod, as JSON. */}}
+{{/* The flags with which an operator's command reaches the node of its own pod, as JSON. Its token follows from ROOMCAST_SECRET. */}}
 {{- define "roomcast.operatorFlags" -}}
 {{- $flags := list "--api" (printf "127.0.0.1:%d" (int .Values.ports.api)) -}}
 {{- if .Values.tls.apiSecret -}}
 {{- $url := printf "https://localhost:%d" (int .Values.ports.api) -}}
 {{- $flags = list "--ca-file" "/etc/roomcast/tls/api/ca.crt" "--api" $url -}}
-{{- end -}}
-{{- if .Values.api.tokenSecret -}}
-{{- $flags = concat $flags (list "--token-file" "/etc/roomcast/api/tokens") -}}
-{{- else if (.Values.settings).api_token_file -}}
-{{- $flags = concat $flags (list "--token-file" .Values.settings.api_token_file) -}}
 {{- end -}}
 {{- toJson $flags -}}
 {{- end -}}

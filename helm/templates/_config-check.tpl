@@ -33,19 +33,6 @@ tells a missing object from a rendering without a cluster.
 {{- end -}}
 {{- end -}}
 
-{{- define "roomcast.isSubchart" -}}
-{{- if contains "/charts/" .Template.BasePath }}true{{ end -}}
-{{- end -}}
-
-{{/* Not empty if a parent chart may write an object after the check. Takes (list CONTEXT KIND NAME). */}}
-{{- define "roomcast.isParents" -}}
-{{- $root := first . -}}
-{{- if and $root.PrecedesParent (ne $root.Scope "full") -}}
-  {{- $live := include "roomcast.lookup" (list $root "v1" (index . 1) (last .)) | fromJson -}}
-  {{- if or (not $live) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $live) $root.Release.Name) }}true{{ end -}}
-{{- end -}}
-{{- end -}}
-
 {{/* Not empty if an object is known to have its final contents already. Takes (list CONTEXT KIND NAME). */}}
 {{- define "roomcast.isSettled" -}}
 {{- $root := first . -}}
@@ -64,54 +51,14 @@ true
 {{- include "roomcast.isSettled" (list (first .) (ternary "ConfigMap" "Secret" (empty $secret)) (or $secret $map "")) -}}
 {{- end -}}
 
-{{/* Valid contents for the files that other settings require. They only take the place of files that do not exist yet. */}}
-{{- define "roomcast.placeholders" -}}
-api: {path: tokens, text: check all {{ sha256sum "placeholder token" }} }
-clients: {path: secrets, text: {{ sha256sum "placeholder" | quote }}}
-webhooks: {path: secrets, text: {{ b64enc "placeholder-for-the-configuration-check" | printf "whsec_%s" | quote }}}
-policy: {path: policy.toml, text: "[\"/placeholder\".guests]\nlobby = \"join\"\n"}
-{{- end -}}
-
-{{/* The text of the policy, if this release contains it. */}}
-{{- define "roomcast.newPolicy" -}}
-{{- default "" .Values.clients.policy -}}
-{{- range .ExtraObjects -}}
-  {{- if and (eq (toString .kind) "ConfigMap") (eq (toString (.metadata).name) (toString $.Values.clients.policyConfigMap)) -}}
-    {{- get (default dict .data) "policy.toml" -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-The check's volumes, mounts and pod annotations, and the volumes that it omits, as JSON. Texts reach the pod through its own
-annotations, so that the Job needs no other object.
-*/}}
+{{/* The check's volumes and mounts, and the volumes that it omits, as JSON. */}}
 {{- define "roomcast.checkFiles" -}}
-{{- $volumes := list }}{{ $mounts := list }}{{ $annotations := dict }}{{ $omitted := list -}}
-{{- $placeholders := include "roomcast.placeholders" . | fromYaml -}}
+{{- $volumes := list }}{{ $mounts := list }}{{ $omitted := list -}}
 {{- range $name, $file := include "roomcast.files" . | fromYaml -}}
-  {{- $text := ternary (include "roomcast.newPolicy" $) "" (eq $name "policy") -}}
   {{- $kind := ternary "secret" "configMap" (hasKey $file "secret") -}}
-  {{- $object := or ($file.secret).secretName ($file.configMap).name | toString -}}
-  {{- $volume := dict -}}
-  {{- /* The old contents must not block their own repair. A second check reads the new contents. */ -}}
-  {{- $isParents := and (hasKey $placeholders $name) (include "roomcast.isParents" (list $ (ternary "Secret" "ConfigMap" (eq $kind "secret")) $object)) -}}
-  {{- if and (not $text) (not $isParents) (include "roomcast.isSourceSettled" (list $ $file)) -}}
+  {{- if include "roomcast.isSourceSettled" (list $ $file) -}}
     {{- /* A missing object then causes an error message, and not a pod that never starts. */ -}}
-    {{- $volume = dict $kind (set (get $file $kind) "optional" true) -}}
-  {{- else if hasKey $placeholders $name -}}
-    {{- $placeholder := get $placeholders $name -}}
-    {{- $_ := set $annotations (printf "roomcast/%s" $name) (default $placeholder.text $text) -}}
-    {{- $field := dict "fieldPath" (printf "metadata.annotations['roomcast/%s']" $name) -}}
-    {{- $sources := list (dict "downwardAPI" (dict "items" (list (dict "path" $placeholder.path "fieldRef" $field)))) -}}
-    {{- if not (or $text $isParents (include "roomcast.isExtra" (list $ $object))) -}}
-      {{- /* If the object does exist, its file replaces the placeholder. */ -}}
-      {{- $sources = append $sources (dict $kind (dict "name" $object "optional" true)) -}}
-    {{- end -}}
-    {{- $volume = dict "projected" (dict "sources" $sources) -}}
-  {{- end -}}
-  {{- if $volume -}}
-    {{- $volumes = append $volumes (set $volume "name" $name) -}}
+    {{- $volumes = append $volumes (dict "name" $name $kind (set (get $file $kind) "optional" true)) -}}
     {{- $mounts = append $mounts (dict "name" $name "mountPath" $file.path "readOnly" true) -}}
   {{- else -}}
     {{- $omitted = append $omitted $name -}}
@@ -128,10 +75,10 @@ annotations, so that the Job needs no other object.
     {{- $lacksExtra = true -}}
   {{- end -}}
 {{- end -}}
-{{- dict "volumes" $volumes "mounts" $mounts "annotations" $annotations "omitted" $omitted "lacksExtra" $lacksExtra | toJson -}}
+{{- dict "volumes" $volumes "mounts" $mounts "omitted" $omitted "lacksExtra" $lacksExtra | toJson -}}
 {{- end -}}
 
-{{/* The reason why only the policy can be checked, or nothing. Takes (list CONTEXT FILES ARGUMENTS). */}}
+{{/* The reason why the check cannot run, or nothing. Takes (list CONTEXT FILES ARGUMENTS). */}}
 {{- define "roomcast.checkLimit" -}}
 {{- $root := first . }}{{ $files := index . 1 }}{{ $values := $root.Values -}}
 {{- $reason := "" -}}
@@ -164,8 +111,8 @@ annotations, so that the Job needs no other object.
 {{- end -}}
 
 {{/*
-The check for one kind of pod as JSON, given (list ROOT CHECK): `pod` is its pod template, unless there is nothing to
-run, and `note` says what it leaves out. CHECK is node, gateway, or `after` for the nodes' second check in a subchart.
+The check for one kind of pod as JSON, given (list ROOT COMPONENT): `pod` is its pod template, unless there is nothing
+to run, and `note` says what it leaves out. COMPONENT is node or gateway.
 */}}
 {{- define "roomcast.configCheck" -}}
 {{- $root := first . -}}
@@ -175,7 +122,7 @@ run, and `note` says what it leaves out. CHECK is node, gateway, or `after` for 
 {{- range $root.Values.extraObjects }}{{ $extra = append $extra (tpl (toYaml .) $root | fromYaml) }}{{ end -}}
 {{- $scope := default "auto" ($root.Values.configCheck).scope -}}
 {{- $_ := set (set $context "ExtraObjects" $extra) "Scope" $scope -}}
-{{- $_ := set $context "PrecedesParent" (and (ne (last .) "after") (include "roomcast.isSubchart" $root)) -}}
+{{- $_ := set $context "PrecedesParent" (contains "/charts/" $root.Template.BasePath) -}}
 
 {{- if ne $scope "none" -}}
   {{- $files := include "roomcast.checkFiles" $context | fromJson -}}
@@ -195,7 +142,7 @@ run, and `note` says what it leaves out. CHECK is node, gateway, or `after` for 
   {{- with $files.omitted }}{{ $note = printf "omits certificates that may not exist yet (%s)" (join ", " .) }}{{ end -}}
   {{- if eq $scope "auto" -}}
     {{- with include "roomcast.checkLimit" (list $context $files $args) -}}
-      {{- $scope = "policy" }}{{ $note = printf "covers only the policy, because %s" . -}}
+      {{- $scope = "none" }}{{ $note = printf "is skipped, because %s" . -}}
     {{- end -}}
     {{- range $root.Values.image.pullSecrets -}}
       {{- if include "roomcast.isPending" (list $context "Secret" .name) -}}
@@ -203,13 +150,10 @@ run, and `note` says what it leaves out. CHECK is node, gateway, or `after` for 
       {{- end -}}
     {{- end -}}
   {{- end -}}
-  {{- if gt (len (toJson $files.annotations)) 200000 -}}
-    {{- $scope = "none" }}{{ $note = "is skipped, because the policy exceeds 200 kB; keep it in a separate ConfigMap" -}}
-  {{- end -}}
 
   {{- $result := dict "note" $note -}}
-  {{- if and (ne $scope "none") (or (ne $scope "policy") (include "roomcast.policyName" $root)) -}}
-    {{- $_ := set (set (set $context "Scope" $scope) "Mounted" $files) "Args" $args -}}
+  {{- if ne $scope "none" -}}
+    {{- $_ := set (set $context "Mounted" $files) "Args" $args -}}
     {{- $_ := set $result "pod" (include "roomcast.checkPod" $context) -}}
   {{- end -}}
   {{- toJson $result -}}

@@ -56,15 +56,6 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end -}}
 
-{{/* The ConfigMap that has the policy; empty: there is none. */}}
-{{- define "roomcast.policyName" -}}
-{{- if .Values.clients.policyConfigMap -}}
-{{ .Values.clients.policyConfigMap }}
-{{- else if .Values.clients.policy -}}
-{{ include "roomcast.fullname" . }}-policy
-{{- end -}}
-{{- end -}}
-
 {{/* What follows a pod's name in its stable address; addresses of pods change, these never do. */}}
 {{- define "roomcast.peerSuffix" -}}
 .{{ include "roomcast.headlessName" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.ports.peer }}
@@ -144,40 +135,22 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 
 {{/* Checks that a schema cannot express. */}}
 {{- define "roomcast.guards" -}}
+{{- include "roomcast.movedGuard" . -}}
 {{- if not .Values.secret -}}
-{{- $name := printf "%s-secret" (include "roomcast.fullname" .) -}}
-{{- fail (printf "secret: required, because the nodes authenticate each other with it. Run `kubectl -n %s create secret generic %s --from-literal=secret=$(openssl rand -hex 32)`, and add `--set secret=%s`" .Release.Namespace $name $name) -}}
+{{- fail (printf "secret: required, because the nodes authenticate each other with it. Run `roomcast init NAME --kubernetes` and `kubectl -n %s create secret generic NAME --from-file=NAME/secrets`, and add `--set secret=NAME`" .Release.Namespace) -}}
 {{- end -}}
 {{- $ports := list (int .Values.ports.client) (int .Values.ports.api) (int .Values.ports.peer) -}}
 {{- if ne (len ($ports | uniq)) 3 -}}
 {{- fail "ports: client, api and peer must be three different ports" -}}
 {{- end -}}
 {{- include "roomcast.drainGuard" (list .Values.drain "drain") -}}
-{{- $settings := default dict .Values.settings -}}
 {{- if ge (int .Values.updateStrategy.partition) (int .Values.replicas) -}}
 {{- fail "updateStrategy.partition: must be smaller than replicas, or no pod would ever be updated" -}}
-{{- end -}}
-{{- if and .Values.webhooks.urls (eq .Values.mode "production") (not (or .Values.webhooks.secret $settings.webhook_secret_file)) -}}
-{{- fail "webhooks.secret: required in production: a Secret with the key `secrets`" -}}
 {{- end -}}
 {{- $volumes := include "roomcast.files" . | fromYaml | keys -}}
 {{- range .Values.extraVolumes }}{{ $volumes = append $volumes .name }}{{ end -}}
 {{- if has .Values.persistence.name (without $volumes "data") -}}
 {{- fail (printf "persistence.name: the pods have another volume named `%s`; choose a different name" .Values.persistence.name) -}}
-{{- end -}}
-{{- if and .Values.api.open (not (or .Values.api.tokenSecret $settings.api_token_file)) -}}
-{{- fail "api.open: needs api.tokenSecret, because the endpoints that it omits require a token" -}}
-{{- end -}}
-{{- range .Values.clients.issuers -}}
-{{- if not (or (regexMatch "^https?://" .) (hasKey (or $.Values.clients.jwksUrls $settings.jwt_jwks_urls dict) .)) -}}
-{{- fail (printf "clients.issuers: `%s` is not a URL, so it needs an entry in clients.jwksUrls" .) -}}
-{{- end -}}
-{{- end -}}
-{{- if and (or .Values.clients.issuers .Values.clients.tokenSecret) (not (or .Values.clients.audience $settings.jwt_audience)) -}}
-{{- fail "clients.audience: required with clients.issuers or clients.tokenSecret, so that tokens issued for other applications are rejected" -}}
-{{- end -}}
-{{- if and .Values.clients.policy .Values.clients.policyConfigMap -}}
-{{- fail "clients.policyConfigMap: cannot be combined with clients.policy" -}}
 {{- end -}}
 {{- if and (eq .Values.core.membership "seeds") (lt (int .Values.replicas) (int (include "roomcast.founders" .))) -}}
 {{- fail "core.bootstrapExpect: must not be larger than replicas, or the cluster can never bootstrap" -}}
@@ -229,6 +202,7 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- if and (.Values.restore).enabled .Values.updateStrategy.partition -}}
 {{- fail "updateStrategy.partition: must be 0 with restore.enabled, or some pods would not wait for the restore" -}}
 {{- end -}}
+{{- include "roomcast.documentGuards" . -}}
 {{- include "roomcast.restoreGuards" . -}}
 {{- include "roomcast.upgradeGuards" . -}}
 {{- end -}}

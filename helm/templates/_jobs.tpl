@@ -12,15 +12,15 @@ app.kubernetes.io/name: {{ include "roomcast.fullname" (first .) }}-{{ last . }}
 {{- end }}
 {{- end -}}
 
-{{/* The metadata of a Job's pod. Takes (list CONTEXT PURPOSE ANNOTATIONS). */}}
+{{/* The metadata of a Job's pod. Takes (list CONTEXT PURPOSE). */}}
 {{- define "roomcast.jobMetadata" -}}
 {{- $root := first . -}}
 {{- /* An injected sidecar would keep the Job from finishing. */ -}}
 {{- $labels := dict "sidecar.istio.io/inject" "false" "kuma.io/sidecar-injection" "disabled" -}}
 {{- $annotations := dict "linkerd.io/inject" "disabled" "consul.hashicorp.com/connect-inject" "false" -}}
-{{- $own := include "roomcast.jobLabels" (initial .) | fromYaml -}}
+{{- $own := include "roomcast.jobLabels" . | fromYaml -}}
 labels: {{- merge $labels $own (default $root.Values $root.MemberValues).podLabels | toYaml | nindent 2 }}
-annotations: {{ merge (last .) (default dict $root.Values.test.podAnnotations) $annotations | toJson }}
+annotations: {{ merge (dict) (default dict $root.Values.test.podAnnotations) $annotations | toJson }}
 {{- end -}}
 
 {{/* A Job's pod fits on any machine, but may use as much memory as a node. */}}

@@ -5,13 +5,7 @@
 {{- /* The service finds pods by the name of their port: under another name, it leads nobody there. */ -}}
 {{- $clientPort := ternary "probes" "client" (eq $role "core") -}}
 {{- $files := include "roomcast.files" . | fromYaml -}}
-metadata:
-  labels:
-    {{- include "roomcast.selectorLabels" . | nindent 4 }}
-    {{- with merge (dict) .Values.podLabels (default dict .Values.commonLabels) }}{{ toYaml . | nindent 4 }}{{ end }}
-  {{- with .Values.podAnnotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+metadata: {{- include "roomcast.podMetadata" . | nindent 2 }}
 spec:
   serviceAccountName: {{ include "roomcast.serviceAccountName" . }}
   automountServiceAccountToken: {{ not (empty (include "roomcast.leaves" .)) }}
@@ -123,6 +117,15 @@ spec:
   {{- end }}
 {{- end -}}
 
+{{- define "roomcast.podMetadata" -}}
+labels:
+  {{- include "roomcast.selectorLabels" . | nindent 2 }}
+  {{- with merge (dict) .Values.podLabels (default dict .Values.commonLabels) }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- with .Values.podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
 {{/* all, core or gateway: what the pods of this context do. */}}
 {{- define "roomcast.role" -}}
 {{- if eq (default "node" .Component) "gateway" -}}
@@ -157,27 +160,13 @@ exec:
 {{- end -}}
 {{- end -}}
 
-{{/* Secrets and the policy as folders, by the names of their volumes: the nodes read them again when they change. */}}
+{{/* The certificates as folders, by the names of their volumes. */}}
 {{- define "roomcast.files" -}}
-{{- range $name, $secret := dict "api" .Values.api.tokenSecret "clients" .Values.clients.tokenSecret "webhooks" .Values.webhooks.secret -}}
-{{- with $secret }}
-{{ $name }}:
-  path: /etc/roomcast/{{ $name }}
-  secret:
-    secretName: {{ . | quote }}
-{{- end }}
-{{- end }}
 {{- with .Values.tls.outgoingCaConfigMap }}
 outgoing-ca:
   path: /etc/roomcast/outgoing-ca
   configMap:
     name: {{ . | quote }}
-{{- end }}
-{{- with include "roomcast.policyName" . }}
-policy:
-  path: /etc/roomcast/policy
-  configMap:
-    name: {{ . }}
 {{- end }}
 {{- range $port := include "roomcast.tlsPorts" . | splitList "," | compact }}
 {{ $port }}-tls:
@@ -252,7 +241,7 @@ this node alone, so `roomcast restore` and `roomcast recover` need no further fl
 {{- end -}}
 {{- end -}}
 
-{{/* What the pods of Helm hooks and Jobs have in common. */}}
+{{/* What the pods of Helm hooks, Jobs and the watcher have in common. */}}
 {{- define "roomcast.hookPod" -}}
 restartPolicy: Never
 enableServiceLinks: false

@@ -96,7 +96,7 @@ now. `job` is the Job of an unfinished restore. `pods` and `claims` are the name
 {{- $restore := .Values.restore -}}
 {{- $pod := printf "%s-%d" (include "roomcast.fullname" .) (int $restore.ordinal) -}}
 {{- $address := printf "%s%s" $pod (include "roomcast.peerSuffix" .) -}}
-metadata: {{- include "roomcast.jobMetadata" (list . "restore" dict) | nindent 2 }}
+metadata: {{- include "roomcast.jobMetadata" (list . "restore") | nindent 2 }}
 spec:
   {{- include "roomcast.backupPod" . | nindent 2 }}
     - name: data

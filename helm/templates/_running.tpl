@@ -122,7 +122,7 @@ starts at the highest ordinal and waits for each pod, but it ignores the pods be
 {{- fail (printf "persistence.name: must stay `%s`, because the running pods use those claims. To change it for a restore, uninstall the release first" $claim) -}}
 {{- end -}}
 {{- if not (contains "\"ROOMCAST_SECRET\"" (toJson (first $set.spec.template.spec.containers).env)) -}}
-{{- fail "the running nodes have version 0.4.0 or earlier, and would reject the new pods. Save the values with `helm get values`, run `helm uninstall`, which keeps the disks, and install this chart under the same name" -}}
+{{- fail "the running nodes have version 0.4.0 or earlier, and would reject the new pods. All of them must stop first: see \"Upgrading from 0.4.0\" in the chart's README" -}}
 {{- end -}}
 
 {{- if lt $wanted $running -}}

@@ -14,48 +14,31 @@ peer_addr: ports.peer
 advertise_peer: clusterDomain
 mode: mode
 groups: groups
+document: document
+create: create
 drain_timeout: drain.timeoutSeconds
 client_tls_cert_file: tls.clientSecret
 client_tls_key_file: tls.clientSecret
 api_tls_cert_file: tls.apiSecret
 api_tls_key_file: tls.apiSecret
+derived_tls: tls.clientSecret
 {{- end -}}
 
 {{/* The settings that can also be given by a value of their own. */}}
 {{- define "roomcast.settingValues" -}}
-retention: cluster.retention
-retention_bytes: cluster.retentionBytes
-resume_window: cluster.resumeWindow
 peer_round_trip: peerRoundTrip
 drain_pace: drain.pace
 backup_max_age: backup.maxAge
-api_token_file: api.tokenSecret
 api_open: api.open
 outgoing_ca_file: tls.outgoingCaConfigMap
 trusted_proxies: trustedProxies
 forwarded_header: forwardedHeader
-cors_origins: clients.origins
-jwt_issuers: clients.issuers
-jwt_jwks_urls: clients.jwksUrls
-jwt_identity_claim: clients.identityClaim
-jwt_audience: clients.audience
-jwt_secret_file: clients.tokenSecret
-policy_file: clients.policy or clients.policyConfigMap
-backend_policies: backends.policies
-webhooks: webhooks.urls
-webhook_secret_file: webhooks.secret
 {{- end -}}
 
 {{/* The text of a flag, given (list VALUE). It is empty if the setting is unset. */}}
 {{- define "roomcast.settingText" -}}
 {{- $value := first . -}}
-{{- if kindIs "map" $value -}}
-  {{- $pairs := list -}}
-  {{- range $name, $text := $value -}}
-    {{- if $text }}{{ $pairs = append $pairs (printf "%s=%s" $name $text) }}{{ end -}}
-  {{- end -}}
-  {{- join "," $pairs -}}
-{{- else if kindIs "slice" $value -}}
+{{- if kindIs "slice" $value -}}
   {{- join "," $value -}}
 {{- else if kindIs "bool" $value -}}
   {{- ternary "on" "off" $value -}}
@@ -68,20 +51,13 @@ webhook_secret_file: webhooks.secret
 {{- end -}}
 
 {{/*
-The gateways' own settings as JSON, with their maps merged into those of `settings`. Helm does not reliably pass null to a
-template, so null always means "no override", and an empty string removes what the gateways would inherit.
+The gateways' own settings as JSON. Helm does not reliably pass null to a template, so null always means "no override",
+and an empty string removes what the gateways would inherit.
 */}}
 {{- define "roomcast.gatewayOverrides" -}}
 {{- $texts := dict -}}
 {{- range $key, $value := .Values.gateway.settings -}}
-  {{- if kindIs "map" $value -}}
-    {{- $merged := deepCopy (default dict (get (default dict $.Values.settings) $key)) -}}
-    {{- range $name, $text := $value -}}
-      {{- if kindIs "string" $text -}}
-        {{- $_ := set $texts $key (include "roomcast.settingText" (list (set $merged $name $text))) -}}
-      {{- end -}}
-    {{- end -}}
-  {{- else if not (kindIs "invalid" $value) -}}
+  {{- if not (kindIs "invalid" $value) -}}
     {{- $_ := set $texts $key (include "roomcast.settingText" (list $value)) -}}
   {{- end -}}
 {{- end -}}
@@ -91,13 +67,10 @@ template, so null always means "no override", and an empty string removes what t
 {{/* All arguments of `roomcast serve`, as a YAML list. */}}
 {{- define "roomcast.args" -}}
 {{- $isGateway := eq (include "roomcast.role" .) "gateway" -}}
-{{- $replicated := include "roomcast.replicatedSettings" . | fromYamlArray -}}
 {{- $overrides := ternary (include "roomcast.gatewayOverrides" . | fromJson) dict $isGateway -}}
 {{- $texts := dict -}}
 {{- range $key, $value := .Values.settings -}}
-  {{- if not (and $isGateway (has $key $replicated)) -}}
-    {{- $_ := set $texts $key (include "roomcast.settingText" (list $value)) -}}
-  {{- end -}}
+  {{- $_ := set $texts $key (include "roomcast.settingText" (list $value)) -}}
 {{- end -}}
 
 {{- $managed := include "roomcast.managedSettings" . | fromYaml -}}
@@ -117,9 +90,6 @@ template, so null always means "no override", and an empty string removes what t
 {{- end -}}
 
 {{- range $key, $text := $overrides -}}
-  {{- if has $key $replicated -}}
-    {{- fail (printf "gateway.settings.%s: this setting applies to the whole cluster. Move it to `settings`" $key) -}}
-  {{- end -}}
   {{- $_ := set $texts $key $text -}}
 {{- end -}}
 
@@ -137,9 +107,6 @@ template, so null always means "no override", and an empty string removes what t
       {{- if eq .name $variable -}}
         {{- fail (printf "%s: extraEnv has %s too. Remove one of them" $name $variable) -}}
       {{- end -}}
-    {{- end -}}
-    {{- if regexMatch "://[^/?#,]*@" $text -}}
-      {{- fail (printf "%s: a URL contains credentials, which would be visible in the pod's arguments. Set %s from a Secret with extraEnv instead" $name $variable) -}}
     {{- end -}}
     {{- /* Kubernetes expands $(NAME) in arguments, and turns $$ into $. */ -}}
     {{- $args = append $args (printf "%s=%s" $flag (replace "$" "$$" $text)) -}}

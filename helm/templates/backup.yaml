@@ -1,26 +1,23 @@
-{{- /* A container that runs `roomcast backup` against the API's Service. Takes (list CONTEXT NAME ARGUMENTS). */ -}}
+{{- /* A container that runs `roomcast backup` against the API's Service, with the operator token. Takes (list CONTEXT NAME ARGUMENTS). */ -}}
 {{- define "roomcast.backupContainer" -}}
 {{- $root := first . }}{{ $values := $root.Values -}}
 {{- $host := printf "%s.%s.svc.%s:%d" (include "roomcast.apiName" $root) $root.Release.Namespace $values.clusterDomain (int $values.ports.api) -}}
 {{- $args := concat (last .) (list "--api" (printf "%s://%s" (ternary "http" "https" (empty $values.tls.apiSecret)) $host)) -}}
 {{- if $values.tls.apiSecret }}{{ $args = concat $args (list "--ca-file" "/etc/roomcast/tls/api/ca.crt") }}{{ end -}}
-{{- if $values.api.tokenSecret }}{{ $args = concat $args (list "--token-file" "/etc/roomcast/api/tokens") }}{{ end -}}
 name: {{ index . 1 }}
 {{ include "roomcast.jobContainer" (list $root $values.backup.resources) }}
 command: [roomcast, backup]
 args: {{- toYaml $args | nindent 2 }}
+env: {{- include "roomcast.secretVariable" (list $root false) | nindent 2 }}
 volumeMounts:
   - {name: backups, mountPath: /backups}
-  {{- if $values.api.tokenSecret }}
-  - {name: api, mountPath: /etc/roomcast/api, readOnly: true}
-  {{- end }}
   {{- if $values.tls.apiSecret }}
   - {name: api-ca, mountPath: /etc/roomcast/tls/api, readOnly: true}
   {{- end }}
 {{- end -}}
 
 {{- define "roomcast.bindPod" -}}
-metadata: {{- include "roomcast.jobMetadata" (list . "backup" dict) | nindent 2 }}
+metadata: {{- include "roomcast.jobMetadata" (list . "backup") | nindent 2 }}
 spec:
   {{- include "roomcast.backupPod" . | nindent 2 }}
   {{- include "roomcast.nodeAffinity" .Values | nindent 2 }}
@@ -38,9 +35,6 @@ spec:
 {{- include "roomcast.locationGuard" (list . "backup.enabled") }}
 {{- if not .Values.api.expose }}
 {{- fail "backup.enabled: needs api.expose, so that the backup's pod can reach the nodes" }}
-{{- end }}
-{{- if and (not .Values.api.tokenSecret) (or (eq .Values.mode "production") (.Values.settings).api_token_file) }}
-{{- fail "backup.enabled: needs api.tokenSecret, with a token that has the scope `operate`" }}
 {{- end }}
 {{- $isDaily := regexMatch `^(@(daily|midnight|hourly|every .*)|\S+ +\S+( +[*?]){3})$` $backup.schedule }}
 {{- if and (not $isDaily) (eq $backup.maxAge "26h") }}
@@ -68,13 +62,9 @@ spec:
       backoffLimit: 2
       activeDeadlineSeconds: {{ int $backup.timeoutSeconds }}
       template:
-        metadata: {{- include "roomcast.jobMetadata" (list . "backup" dict) | nindent 10 }}
+        metadata: {{- include "roomcast.jobMetadata" (list . "backup") | nindent 10 }}
         spec:
           {{- include "roomcast.backupPod" . | nindent 10 }}
-            {{- with .Values.api.tokenSecret }}
-            - name: api
-              secret: {secretName: {{ quote . }}}
-            {{- end }}
             {{- with .Values.tls.apiSecret }}
             - name: api-ca
               secret:

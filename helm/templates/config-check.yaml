@@ -1,11 +1,11 @@
-{{- /* Validates the new configuration before anything changes. */ -}}
+{{- /* Validates the nodes' new settings before anything changes. The watcher validates the document. */ -}}
 
 {{- define "roomcast.checkPod" -}}
 {{- $account := include "roomcast.serviceAccountName" . -}}
 {{- $isExternal := not (or .Values.serviceAccount.create (include "roomcast.isPending" (list . "ServiceAccount" $account))) -}}
 {{- $volumes := .Mounted.volumes -}}
 {{- $members := default .Values .MemberValues -}}
-metadata: {{- include "roomcast.jobMetadata" (list . "check" .Mounted.annotations) | nindent 2 }}
+metadata: {{- include "roomcast.jobMetadata" (list . "check") | nindent 2 }}
 spec:
   {{- /* The account may provide image pull Secrets, but a pod cannot name an account that does not exist yet. */}}
   {{- if or $isExternal (include "roomcast.lookup" (list . "v1" "ServiceAccount" $account) | fromJson) }}
@@ -21,10 +21,6 @@ spec:
   containers:
     - name: roomcast
       {{- include "roomcast.jobContainer" (list . dict) | nindent 6 }}
-      {{- if eq .Scope "policy" }}
-      command: [roomcast, policy, check]
-      args: [--policy, /etc/roomcast/policy/policy.toml]
-      {{- else }}
       command: [roomcast, config, check]
       args: {{- toYaml .Args | nindent 8 }}
       env:
@@ -55,7 +51,6 @@ spec:
       {{- with .Values.extraEnvFrom }}
       envFrom: {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- end }}
       {{- with .Mounted.mounts }}
       volumeMounts: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -64,9 +59,7 @@ spec:
   {{- end }}
 {{- end -}}
 
-{{- $checks := ternary (list "node" "gateway") (list "node") .Values.gateway.enabled }}
-{{- if include "roomcast.isSubchart" . }}{{ $checks = append $checks "after" }}{{ end }}
-{{- range $check := $checks }}
+{{- range $check := ternary (list "node" "gateway") (list "node") .Values.gateway.enabled }}
 {{- with (include "roomcast.configCheck" (list $ $check) | fromJson).pod }}
 ---
 apiVersion: batch/v1
@@ -76,18 +69,13 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "roomcast.jobLabels" (list $ "check") | nindent 4 }}
   annotations:
-    {{- if eq $check "after" }}
-    {{- /* Not after a rollback, which Helm would leave pending if the hook failed. */}}
-    helm.sh/hook: post-install,post-upgrade
-    {{- else }}
     {{- /* Helm records a rejected upgrade as a revision, which a rollback would otherwise deploy. */}}
     helm.sh/hook: pre-install,pre-upgrade,pre-rollback
-    {{- end }}
     helm.sh/hook-weight: {{ ternary "1" "2" (eq $check "node") | quote }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
     {{- /* Argo CD documents that it ignores Helm hooks if the application has hooks of its own. */}}
-    argocd.argoproj.io/hook: {{ ternary "PostSync" "PreSync" (eq $check "after") }}
+    argocd.argoproj.io/hook: PreSync
     argocd.argoproj.io/hook-delete-policy: BeforeHookCreation,HookSucceeded
 spec:
   backoffLimit: 0

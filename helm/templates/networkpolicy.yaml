@@ -14,6 +14,7 @@ spec:
         - port: client
           protocol: TCP
     - from:
+        # The nodes, the gateways and the watcher.
         - podSelector:
             matchLabels: {{- include "roomcast.releaseLabels" . | nindent 14 }}
         # The configuration check asks the nodes for the size of their state.

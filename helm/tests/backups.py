@@ -10,7 +10,7 @@ from objects import Doc, box, find, is_hook, labels, of_kind, pod, selects
 from render import EMPTY_NAMESPACE, Claim, Live, Renderer, live_objects
 
 NAME = "rel-roomcast"
-ENABLED = ["backup.enabled=true", "api.expose=true", "api.tokenSecret=tokens"]
+ENABLED = ["backup.enabled=true", "api.expose=true"]
 S3 = ["backup.s3.path=bucket/chat", "backup.s3.secret=keys"]
 VOLUME = ["backup.volume.size=1Gi"]
 RESTORE = [*S3, "restore.backup=monday.backup"]
@@ -70,11 +70,13 @@ def check_schedule(render: Renderer, binary: str, claim: Claim) -> None:
     write, upload, record = containers(job)
     claim("backup to S3", "is recorded only after its upload",
           "--no-record" in write["args"] and upload["name"] == "upload" and record["args"][0] == "record")
-    claim("backup to S3", "uses the API's TLS and token",
+    claim("backup to S3", "uses the API's TLS and the operator token",
           all(flag(each["args"], "--api").startswith(f"https://{NAME}-api.")
-              and {"--ca-file", "--token-file"} <= set(each["args"]) for each in (write, record)))
-    claim("backup to S3", "keeps the API token from rclone",
-          [mount["name"] for mount in upload["volumeMounts"]] == ["backups"])
+              and "--ca-file" in each["args"] and each["env"][0]["name"] == "ROOMCAST_SECRET"
+              for each in (write, record)))
+    claim("backup to S3", "keeps the cluster secret from rclone",
+          [mount["name"] for mount in upload["volumeMounts"]] == ["backups"]
+          and "cluster-secret" not in str(upload))
     claim("backup", "reaches only the API port", reachable_ports(docs, job) == {"api"})
     claim("backup", "sets the age for the alert",
           flag(box(find(docs, "StatefulSet"))["args"], "--backup-max-age") == "26h")
@@ -84,7 +86,8 @@ def check_schedule(render: Renderer, binary: str, claim: Claim) -> None:
                                                "resources", "volume", "s3.image", "s3.endpoint", "s3.region")]
     reused, error = render([*ENABLED, *S3, "tls.apiSecret=certificate", *absent], {})
     claim("backup", f"has the same defaults after --reuse-values\n{error}", reused == docs)
-    absent = ["backup=null", "restore=null", "persistence.name=null", "service.appProtocol=null"]
+    absent = ["backup=null", "restore=null", "persistence.name=null", "service.appProtocol=null",
+              "create=null", "documentSecrets=null"]
     claim("older values", "render as the defaults do", render(absent, {}) == render([], {}))
 
     docs, _ = render([*ENABLED, *VOLUME, "backup.maxAge=off"], {})

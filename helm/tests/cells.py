@@ -6,13 +6,14 @@ import re
 import shlex
 import subprocess
 import tempfile
-import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
 import guide
 import yaml
-from objects import Doc, find, labels, of_kind, pod, selects
+from backups import reachable_ports
+from document import mounted_secrets
+from objects import Doc, of_kind, servers, watcher
 
 
 def check_cells(helm: str, chart: Path, kube: str, namespace: str,
@@ -28,23 +29,13 @@ def check_cells(helm: str, chart: Path, kube: str, namespace: str,
         guide.prepare(Path(folder), chart)
         old, new = map(render, re.findall(r"(?m)^helm install (.+)", script))
 
-    old_nodes, new_nodes = find(old, "StatefulSet"), find(new, "StatefulSet")
     services = {f"{doc['metadata']['name']}:{port['port']}"
                 for doc in of_kind(old + new, "Service") for port in doc["spec"]["ports"]}
     named = set(re.findall(r"\b\w+-roomcast[\w-]*:\d+", guide.PAGE.read_text()))
     claim("cells", f"have the Services {named}: {services}", bool(named) and named <= services)
-    secrets = {each["secret"]["secretName"] for each in pod(new_nodes)["volumes"] if "secret" in each}
-    variables = [entry.get("valueFrom", {}) for nodes in (old_nodes, new_nodes)
-                 for entry in pod(nodes)["containers"][0]["env"]]
-    secrets |= {each["secretKeyRef"]["name"] for each in variables if "secretKeyRef" in each}
+    secrets = {*mounted_secrets(old), *mounted_secrets(new)}
     claim("cells", f"mount the Secrets that the page creates: {secrets}",
           secrets == set(re.findall(r"create secret generic (\S+)", script)))
-    reachable = {rule["ports"][0]["port"] for rule in find(new, "NetworkPolicy")["spec"]["ingress"]
-                 for source in rule.get("from", [])
-                 if selects(source["podSelector"]["matchLabels"], labels(old_nodes))}
-    claim("cells", f"reach each other's API port, but not the peer port: {reachable}", reachable == {"api"})
-    node = tomllib.loads(guide.file("a.toml"))
-    settings = {**node["engine"], **node["cluster"]}
-    claim("cells", "have the settings of a.toml",
-          yaml.safe_load(guide.file("cell.yaml"))["settings"] == settings)
+    reachable = {port for workload in [*servers(old), watcher(old)] for port in reachable_ports(new, workload)}
+    claim("cells", f"reach no restricted port of each other: {reachable}", not reachable)
     return {"the old cell": old, "the new cell": new}

@@ -24,10 +24,11 @@ from backups import backup_problems, check_restore, check_schedule
 from cells import check_cells
 from command import check_flags, check_start, check_values, flag, later_flags
 from configuration import check_configuration, check_live_configuration, job_problems
+from document import check_document, document_problems, watcher_problems
 from links import check_links
 from monitoring import check_alert_values, check_monitoring
-from objects import WORKLOADS, Doc, box, find, of_kind, pod
-from render import SECRET, Renderer
+from objects import WORKLOADS, Doc, box, find, of_kind, pod, servers, watcher
+from render import REQUIRED, Renderer
 from repair import check_repair
 from storage import check_storage
 from upgrades import check_upgrades
@@ -44,33 +45,35 @@ VALUES = [None, *sorted((CHART / "ci").glob("*-values.yaml"))]
 
 # What must be refused, and a word of the reason that the reader must get.
 REFUSED = [
-    (["settings.retension=1h"], "retension"),
-    (["settings.retention=60"], "retention"),
-    (["settings.retention_count=many"], "retention_count"),
-    (["settings.jwt_secret_file=a-secret"], "jwt_secret_file"),
-    (["settings.webhooks./a=https://ann:secret@app"], "credentials"),
+    (["settings.sesions_max=1"], "sesions_max"),
+    (["settings.connect_timeout=60"], "connect_timeout"),
+    (["settings.sessions_max=many"], "sessions_max"),
+    (["settings.outgoing_ca_file=a-secret"], "outgoing_ca_file"),
     (["settings.client_addr=0.0.0.0:1"], "ports.client"),
-    (["settings.retention=1h", "cluster.retention=2h"], "cluster.retention"),
-    (["settings.lease=9s", "extraArgs={--lease=8s}"], "extraArgs"),
-    (["settings.lease=9s", "extraEnv[0].name=ROOMCAST_LEASE"], "extraEnv"),
-    (["gateway.enabled=true", "gateway.settings.retention=1h"], "whole cluster"),
+    (["settings.document=/cluster.toml"], "the value `document`"),
+    (["settings.derived_tls=on"], "tls.clientSecret"),
+    (["settings.drain_pace=1", "drain.pace=2"], "drain.pace"),
+    (["settings.zone=a", "extraArgs={--zone=b}"], "extraArgs"),
+    (["settings.zone=a", "extraEnv[0].name=ROOMCAST_ZONE"], "extraEnv"),
+    (["document="], "--set-file document="),
+    (["mode=development", "service.type=LoadBalancer"], "service.type: would expose"),
+    (["mode=development", "service.type=NodePort"], "service.type: would expose"),
+    (["mode=development", "ingress.enabled=true", "ingress.hosts={a}"], "ingress.enabled: would expose"),
+    (["mode=development", "httpRoute.enabled=true", "httpRoute.parentRefs[0].name=a"],
+     "httpRoute.enabled: would expose"),
+    (["mode=development", "api.expose=true"], "api_token_file"),
+    (["mode=development", "api.expose=true", 'document=# api_token_file = "a"'], "api_token_file"),
     (["gateway.enabled=true", "gateway.pods.drain.timeoutSeconds=300"], "at least 320"),
     (["replicas=2"], "replicas"),
     (["replicaCount=3"], "replicaCount"),
     (["mode=open"], "mode"),
     (["image.digest=sha256:short"], "digest"),
-    (["cluster.retention=soon"], "retention"),
     (["ports.api=3000"], "three different ports"),
     (["drain.terminationGracePeriodSeconds=59"], "at least 60"),
     (["updateStrategy.partition=3"], "partition"),
     (["service.nodePort=30000"], "nodePort"),
-    (["clients.issuers[0]=https://login.example.com/"], "clients.audience"),
-    (["api.open=peers", "api.tokenSecret=s"], "open"),
-    (["api.open=none"], "api.tokenSecret"),
-    (["backends.policies./chat=open"], "policies"),
-    (["webhooks.urls./chat=ftp://app"], "urls"),
-    (["webhooks.urls./chat=http://app"], "webhooks.secret"),
-    (["secret="], "create secret generic rel-roomcast-secret --from-literal=secret=$(openssl"),
+    (["api.open=peers"], "open"),
+    (["secret="], "create secret generic NAME --from-file=NAME/secrets"),
     (["settings.secret=visible"], "secret"),
     (["trustedProxies={balancer}"], "trustedProxies"),
     (["service.externalTrafficPolicy=Local"], "externalTrafficPolicy"),
@@ -90,25 +93,21 @@ REFUSED = [
     (["backup.enabled=true", "backup.volume.size=1Gi", "backup.s3.path=b"], "exactly one of"),
     (["backup.enabled=true", "backup.s3.path=b"], "backup.s3.secret"),
     (["backup.enabled=true", "backup.volume.size=1Gi"], "api.expose"),
-    (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true"], "api.tokenSecret"),
     (["backup.s3.path=s3://bucket"], "path"),
     (["backup.keep=0"], "keep"),
     (["backup.maxAge=0s"], "maxAge"),
-    (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true", "mode=development",
-      "backup.schedule=@weekly"], "backup.maxAge"),
-    (["persistence.name=api", "api.tokenSecret=s"], "another volume"),
-    (["tls.peerSecret=s"], "peerSecret"),
+    (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true", "backup.schedule=@weekly"],
+     "backup.maxAge"),
+    (["persistence.name=api-tls", "tls.apiSecret=s"], "another volume"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.disabled={Typo}"], "`Typo`"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.overrides.Typo.for=1m"], "`Typo`"),
     (["metrics.alerts.overrides.RoomcastPeerDown.severity=info"], "severity"),
     (["service.ipFamilyPolicy=PreferDualStack"], "listenHost"),
-    (["clients.origins={app.example.com}"], "origins"),
     (["gateway.pods.replicas=3"], "replicas"),
     (["ingress.enabled=true"], "ingress.hosts"),
     (["httpRoute.enabled=true"], "parentRefs"),
     (["metrics.podMonitor.enabled=true"], "api.expose"),
     (["metrics.alerts.enabled=true"], "api.expose"),
-    (["clients.policy=x", "clients.policyConfigMap=x"], "policyConfigMap"),
     (["extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x",
       "extraVolumeMounts[0].subPath=x"], "subPath"),
 ]
@@ -143,10 +142,10 @@ def run(arguments: list[str], stdin: str | None = None) -> subprocess.CompletedP
 def template(helm: str, kube: str, values: Path | None = None,
              sets: list[str] | None = None) -> subprocess.CompletedProcess[str]:
     command = [helm, "template", RELEASE, str(CHART), "-n", NAMESPACE]
-    command += ["--kube-version", f"{kube}.0"]
+    command += ["--kube-version", f"{kube}.0", "-f", str(REQUIRED)]
     if values:
         command += ["-f", str(values)]
-    for pair in [SECRET, *(sets or [])]:
+    for pair in sets or []:
         command += ["--set", pair]
     return run(command)
 
@@ -174,7 +173,7 @@ def check_matrix(report: Report, helm: str, lint_version: str,
     rendered = {}
     for values in VALUES:
         name = values.name if values else "default values"
-        command = [helm, "lint", "--strict", "--kube-version", lint_version, "--set", SECRET, str(CHART)]
+        command = [helm, "lint", "--strict", "--kube-version", lint_version, "-f", str(REQUIRED), str(CHART)]
         lint = run(command + (["-f", str(values)] if values else []))
         report.claim(name, f"lints strictly\n{lint.stdout}{lint.stderr}", lint.returncode == 0)
         for kube in kubes:
@@ -232,11 +231,10 @@ def check_platforms(report: Report, helm: str, kube: str) -> None:
     keys = [term["topologyKey"] for term in nodes(docs)["affinity"]["podAntiAffinity"][kind]]
     report.claim("affinity", f"is merged: {keys}", keys == ["rack", "kubernetes.io/hostname"])
     for mode, expected in (("production", [True, False]), ("development", [False, False])):
-        workloads = of_kind(read(template(helm, kube, sets=[f"mode={mode}", sets[-1]]).stdout), *WORKLOADS)
-        workloads.sort(key=lambda doc: doc["kind"] != "StatefulSet")
+        workloads = servers(read(template(helm, kube, sets=[f"mode={mode}", sets[-1]]).stdout))
         required = [kind in pod(doc)["affinity"]["podAntiAffinity"] for doc in workloads]
         report.claim(mode, f"requires separate machines for voters, gateways: {required}", required == expected)
-    labelled = [*docs, workload(docs)["template"], find(docs, "Deployment")["spec"]["template"]]
+    labelled = [*docs, *(doc["spec"]["template"] for doc in of_kind(docs, *WORKLOADS))]
     report.claim("commonLabels", "are on every object and pod",
                  all(doc["metadata"]["labels"].get("team") == "chat" for doc in labelled))
     policy = find(docs, "Pod")["metadata"]["annotations"]["helm.sh/hook-delete-policy"]
@@ -247,7 +245,7 @@ def check_platforms(report: Report, helm: str, kube: str) -> None:
         chart = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": needs}
         (Path(parent) / "Chart.yaml").write_text(yaml.safe_dump(chart))
         done = run([helm, "template", parent, "--kube-version", kube,
-                    "--set", f"roomcast.enabled=true,roomcast.{SECRET}"])
+                    "--set", "roomcast.enabled=true,roomcast.secret=s,roomcast.document=#"])
     report.claim("subchart", f"renders\n{done.stderr}", "kind: StatefulSet" in done.stdout)
 
 
@@ -260,8 +258,7 @@ def check_scale_guard(report: Report, helm: str, oldest: str, kube: str) -> None
     policy = find(docs, "ValidatingAdmissionPolicy")
     rules = policy["spec"]["matchConstraints"]["resourceRules"]
     guarded = {(*rule["resources"], *rule["resourceNames"]) for rule in rules}
-    workloads = {(f"{doc['kind'].lower()}s/scale", doc["metadata"]["name"])
-                 for doc in of_kind(docs, *WORKLOADS)}
+    workloads = {(f"{doc['kind'].lower()}s/scale", doc["metadata"]["name"]) for doc in servers(docs)}
     report.claim("scaleGuard", f"covers {workloads}: {guarded}", guarded == workloads)
     bound = find(docs, "ValidatingAdmissionPolicyBinding")["spec"]["policyName"]
     report.claim("scaleGuard", "is bound", bound == policy["metadata"]["name"])
@@ -335,6 +332,17 @@ PLANTED: Plants = {
 }
 
 
+PLANTED_WATCHER: Plants = {
+    "two watchers in a rollout": lambda d: watcher(d)["spec"].update(strategy={"type": "RollingUpdate"}),
+    "a watcher that is restarted": lambda d: box(watcher(d)).update(livenessProbe={}),
+    "a document that can change in place": lambda d: find(d, "ConfigMap").update(immutable=False),
+    "a peer port that is closed to the watcher":
+        lambda d: find(d, "NetworkPolicy")["spec"]["ingress"][1]["from"].pop(0),
+    "a node with the document's files":
+        lambda d: nodes(d).update(volumes=[{"name": "x", "secret": {"secretName": "cluster-secret"}}]),
+}
+
+
 def set_flag(docs: list[Doc], name: str, value: str) -> None:
     arguments = container(docs)["args"]
     arguments[arguments.index(name) + 1] = value
@@ -366,20 +374,25 @@ def alert(docs: list[Doc], name: str) -> Doc:
     return found
 
 
+def add_alert(docs: list[Doc], expr: str, summary: str = "") -> None:
+    rules = find(docs, "PrometheusRule")["spec"]["groups"][0]["rules"]
+    rules.append({"alert": "Planted", "expr": expr, "annotations": {"summary": summary}})
+
+
 def change_dashboard(docs: list[Doc], old: str, new: str) -> None:
     data = find(docs, "ConfigMap", "-dashboard")["data"]
     data["roomcast.json"] = data["roomcast.json"].replace(old, new)
 
 
-# The same for what watches the nodes. No test has the alert SettingsDiffer fire.
+# The same for what watches the nodes.
 PLANTED_MONITORING: Plants = {
     "an alert for the pods of others":
         lambda d: alert(d, "PeerDown").update(expr='roomcast_peer_up{namespace="x"} < 1'),
-    "an alert that cannot be read": lambda d: alert(d, "SettingsDiffer").update(expr="up >"),
+    "an alert that cannot be read": lambda d: add_alert(d, "up >"),
     "an alert by a metric that is not there":
-        lambda d: alert(d, "SettingsDiffer").update(expr="roomcast_colours > 0"),
+        lambda d: add_alert(d, "roomcast_colours > 0"),
     "an alert that tells a label that is not there":
-        lambda d: alert(d, "SettingsDiffer")["annotations"].update(summary="{{ $labels.colour }}"),
+        lambda d: add_alert(d, "roomcast_sockets < 0", "{{ $labels.colour }}"),
     "a panel of a metric that is not there":
         lambda d: change_dashboard(d, "roomcast_sockets{", "roomcast_colours{"),
     "a panel by a label that is not there":
@@ -416,12 +429,13 @@ def main() -> None:
     check_version(report, read(template(helm, kubes[-1]).stdout))
     check_scale_guard(report, helm, kubes[0], kubes[-1])
     check_platforms(report, helm, kubes[-1])
-    check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1], "--set", SECRET],
-                        binary, report.claim)
+    check_configuration([helm, "template", RELEASE, str(CHART), "--kube-version", kubes[-1],
+                         "-f", str(REQUIRED)], binary, report.claim)
     with tempfile.TemporaryDirectory() as scratch:
         render = Renderer(helm, CHART, kubes[-1], Path(scratch))
         rendered["a scale-down"] = check_upgrades(render, report.claim)
         check_schedule(render, binary, report.claim)
+        check_document(render, binary, report.claim)
         for check in (check_restore, check_storage, check_live_configuration, check_alert_values):
             check(render, report.claim)
     problems = schema_problems(kubes[-1], rendered["a scale-down"])
@@ -434,7 +448,7 @@ def main() -> None:
                              for name in ("restore", "recover"))
     check_repair(restoring, recovering, binary, report.claim)
     for where, docs in rendered.items():
-        problems = check_links(docs) + start_problems(docs)
+        problems = check_links(docs) + start_problems(docs) + watcher_problems(docs)
         report.claim(where, f"links and start command: {problems}", not problems)
 
     untried: set[str] = set()
@@ -446,11 +460,13 @@ def main() -> None:
 
     for where, docs in rendered.items():
         problems = binary_problems(docs) + job_problems(docs, binary) + backup_problems(docs, binary)
+        problems += document_problems(docs, binary)
         report.claim(where, f"is what the binary takes: {problems}", not problems)
     plain = read(template(helm, kubes[-1], sets=["core.membership=static"]).stdout)
     report.claim("fixed members", "were rendered", bool(plain))
     if plain:
         check_planted(report, plain, PLANTED, check_links)
+        check_planted(report, plain, PLANTED_WATCHER, watcher_problems)
         check_planted(report, plain, PLANTED_START, start_problems)
         check_planted(report, plain, PLANTED_BINARY, binary_problems)
         check_planted(report, plain, PLANTED_SCHEMA,

@@ -8,7 +8,7 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
-from objects import WORKLOADS, Doc, box, of_kind, pod
+from objects import WORKLOADS, Doc, box, of_kind, pod, servers
 
 # How the help marks what is not there yet.
 LATER = "with a later version"
@@ -43,7 +43,7 @@ def flag(arguments: list[str], name: str) -> str:
 def check_start(docs: list[Doc]) -> list[str]:
     """Each pod knows who it is, where the others are, and by which address they find it."""
     problems = []
-    for workload in of_kind(docs, *WORKLOADS):
+    for workload in servers(docs):
         ports = {p["name"]: p["containerPort"] for p in box(workload)["ports"]}
         for ordinal in range(workload["spec"].get("replicas", 1)):
             arguments = started(workload, ordinal)
@@ -129,26 +129,13 @@ def check_flags(docs: list[Doc], binary: str) -> list[str]:
 
 # A certificate with its key, made for this test; nobody trusts it.
 CERTIFICATE = (Path(__file__).parent / "certificate.pem").read_text()
-POLICY = '["/"]\n"lobby" = "join publish"\n'
 
 # What the reader's Secrets and ConfigMaps hold, by the files that the chart mounts.
 GIVEN = {
     **{f"/etc/roomcast/tls/{port}/tls.{kind}": CERTIFICATE
        for port in ("client", "api") for kind in ("crt", "key")},
     "/etc/roomcast/outgoing-ca/ca.crt": CERTIFICATE,
-    "/etc/roomcast/api/tokens":
-        "ops all token-1-for-all-of-the-operators\nchat backend token-2-for-one-program\n",
-    "/etc/roomcast/webhooks/secrets": "whsec_" + 43 * "A" + "=\n",
-    "/etc/roomcast/clients/secrets": 64 * "0" + "\n",
-    "/etc/roomcast/policy/policy.toml": POLICY,
 }
-
-
-def files(docs: list[Doc]) -> dict[str, str]:
-    """What the pods find in their volumes: the reader's, and the chart's own ConfigMap."""
-    data = [config["data"] for config in of_kind(docs, "ConfigMap")]
-    policies = [each["policy.toml"] for each in data if "policy.toml" in each]
-    return {**GIVEN, "/etc/roomcast/policy/policy.toml": policies[-1] if policies else POLICY}
 
 
 def with_file(scratch: str, argument: str, contents: dict[str, str]) -> str:
@@ -164,7 +151,7 @@ def later_flags(docs: list[Doc], binary: str) -> set[str]:
     """Flags of this rendering that the binary names, and takes only in a later version."""
     entries = re.split(r"\n\s+(?=--)", help_of(binary, "serve"))
     later = {entry.split()[0] for entry in entries if LATER in " ".join(entry.split())}
-    return later & {a for w in of_kind(docs, *WORKLOADS) for a in started(w, 0)}
+    return later & {a for w in servers(docs) for a in started(w, 0)}
 
 
 def check_values(docs: list[Doc], binary: str) -> list[str]:
@@ -173,14 +160,14 @@ def check_values(docs: list[Doc], binary: str) -> list[str]:
     It names all wrong values at once and opens nothing then, so nothing is started here.
     """
     problems = []
-    for workload in of_kind(docs, *WORKLOADS):
-        arguments = started(workload, 0) + ["--keys-max", "nonsense"]
+    for workload in servers(docs):
+        arguments = started(workload, 0) + ["--connect-timeout", "nonsense"]
         with tempfile.TemporaryDirectory() as scratch:
-            arguments = [with_file(scratch, argument, files(docs)) for argument in arguments]
+            arguments = [with_file(scratch, argument, GIVEN) for argument in arguments]
             done = subprocess.run([binary, *arguments], capture_output=True, text=True, timeout=10,
                                   check=False, env={"PATH": "/usr/bin:/bin"})
         refused = [line.strip() for line in done.stderr.splitlines() if line.startswith("  ")]
-        if done.returncode == 0 or not any("--keys-max" in line for line in refused):
+        if done.returncode == 0 or not any("--connect-timeout" in line for line in refused):
             problems.append(f"`serve` did not refuse a planted wrong value: {done.stderr}")
-        problems += [f"`serve` refuses: {line}" for line in refused if "--keys-max" not in line]
+        problems += [f"`serve` refuses: {line}" for line in refused if "--connect-timeout" not in line]
     return problems

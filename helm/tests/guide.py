@@ -25,6 +25,6 @@ def commands() -> list[str]:
 
 def prepare(folder: Path, chart: Path) -> None:
     """Creates the files that the page's `helm install` commands read."""
-    for name in ("cell.yaml", "policy.toml"):
+    for name in ("cell.yaml", "cells.toml"):
         (folder / name).write_text(file(name))
     (folder / "helm").symlink_to(chart.resolve())

@@ -1,6 +1,6 @@
 """Generates the chart's list of settings from the binary's key table, which `serve --help` prints.
 
-Usage: keys.py BINARY rewrites the generated files (`make generate`).
+Usage: keys.py BINARY rewrites the generated part of values.schema.json (`make generate`).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from command import help_of
 from objects import Doc
 
 CHART = Path(__file__).resolve().parent.parent
+SCHEMA = CHART / "values.schema.json"
 
 # Every type allows null and "", which remove a setting. YAML reads a bare `off` as false. The patterns
 # only tell the types apart; `roomcast config check` validates the units and ranges of texts.
@@ -26,12 +27,9 @@ TYPES: Doc = {
     "switch": {"enum": [True, False, "on", "off", "", None]},
     "off": {"enum": [False, "off"]},
     "list": {"type": ["array", "string", "null"], "items": {"type": "string", "pattern": "^[^,]+$"}},
-    "map": {"type": ["object", "string", "null"], "maxLength": 0,
-            "propertyNames": {"pattern": "^[^,]+$"},
-            "additionalProperties": {"type": ["string", "null"], "pattern": "^[^,]*$"}},
 }
 PLACEHOLDERS = {"N": "integer", "BYTES": "bytes", "TIME": "time", "FILE": "path", "DIR": "path",
-                "on|off": "switch", "ORIGIN,…": "list|off"}
+                "on|off": "switch"}
 
 
 def schema_of(placeholder: str) -> Doc:
@@ -41,41 +39,38 @@ def schema_of(placeholder: str) -> Doc:
     if name is None and "|" in placeholder:
         return {"enum": [*placeholder.split("|"), "", None]}
     if name is None and placeholder.endswith(",…"):
-        name = "map" if "=" in placeholder else "list"
+        name = "list"
     options = [{"$ref": f"#/definitions/{each}"} for each in (name or "text").split("|")]
     return options[0] if len(options) == 1 else {"anyOf": options}
 
 
-def generated(binary: str) -> dict[Path, str]:
-    """The expected contents of the generated files."""
+def moved_settings() -> list[str]:
+    """The settings that are keys of the document. The templates reject them, and name their new place."""
+    return re.findall(r"(?m)^(?:- |settings\.)(\w+)", (CHART / "templates" / "_moved.tpl").read_text())
+
+
+def generated(binary: str) -> str:
+    """The expected contents of the schema."""
     properties: Doc = {}
-    replicated, heading, key = [], "", ""
+    key = ""
     for line in help_of(binary, "serve").splitlines():
-        heading = line if line[:1].isalpha() else heading
         row = re.match(r" {6}--([a-z0-9-]+)[ \[=]+<([^>]+)>", line)
         if row and row[1] != "config":
             key = row[1].replace("-", "_")
             properties[key] = schema_of(row[2])
-            if heading.startswith("Cluster"):
-                replicated.append(f"- {key}\n")
         if bounds := re.search(r"\[range: (\d+) to (\d+)\]", line):
             # Beside `$ref`, draft 7 ignores other keywords.
             properties[key] = {"allOf": [properties[key]], "minimum": int(bounds[1]), "maximum": int(bounds[2])}
-    if not replicated:
-        raise ValueError("`serve --help` lists no cluster settings")
-    schema = json.loads((CHART / "values.schema.json").read_text())
+    if not properties:
+        raise ValueError("`serve --help` lists no settings")
+    schema = json.loads(SCHEMA.read_text())
     schema["definitions"] = {**TYPES, "settings": {
-        "description": "Server settings, named as in the configuration file but without a section.",
+        "description": "Local settings of the nodes, named as in the configuration file but without a section.",
         "type": ["object", "null"], "additionalProperties": False,
+        "patternProperties": {f"^({'|'.join(sorted(moved_settings()))})$": {}},
         "properties": dict(sorted(properties.items()))}}
-    return {
-        CHART / "values.schema.json": json.dumps(schema, indent=2) + "\n",
-        CHART / "templates" / "_keys.tpl":
-            "{{/* The settings of the whole cluster. `make generate` writes this file. */}}\n"
-            '{{- define "roomcast.replicatedSettings" -}}\n' + "".join(sorted(replicated)) + "{{- end -}}\n",
-    }
+    return json.dumps(schema, indent=2) + "\n"
 
 
 if __name__ == "__main__":
-    for path, text in generated(sys.argv[1]).items():
-        path.write_text(text)
+    SCHEMA.write_text(generated(sys.argv[1]))

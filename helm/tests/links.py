@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from objects import LEAVE_TIMEOUT, WORKLOADS, Doc, box, labels, of_kind, pod, port_names, selects
+from collections.abc import Container
+
+from objects import LEAVE_TIMEOUT, WORKLOADS, Doc, box, labels, of_kind, pod, port_names, selects, servers
 
 TCP = "TCP"
 
@@ -13,7 +15,7 @@ def check_links(docs: list[Doc]) -> list[str]:
     if len(sets) != 1:
         return [f"{len(sets)} StatefulSets instead of one"]
     problems = set_problems(sets[0])
-    for workload in of_kind(docs, *WORKLOADS):
+    for workload in servers(docs):
         name = workload["metadata"]["name"]
         problems += [f"{name}: {problem}" for problem in pod_problems(workload, docs)]
     problems += service_problems(docs)
@@ -67,13 +69,14 @@ def pod_problems(workload: Doc, docs: list[Doc]) -> list[str]:
     return problems
 
 
-def mount_problems(workload: Doc) -> list[str]:
+def mount_problems(workload: Doc, immutable: Container[str] = ()) -> list[str]:
     volumes = {v["name"] for v in pod(workload).get("volumes", [])}
     volumes |= {c["metadata"]["name"] for c in workload["spec"].get("volumeClaimTemplates", [])}
     mounts = box(workload).get("volumeMounts", [])
     problems = [f"mount {m['name']} has no volume" for m in mounts if m["name"] not in volumes]
     # A changed Secret reaches a folder, never a file that was mounted by itself.
-    return problems + [f"mount {m['name']} has a subPath" for m in mounts if "subPath" in m]
+    return problems + [f"mount {m['name']} has a subPath" for m in mounts
+                       if "subPath" in m and m["name"] not in immutable]
 
 
 def account_problems(workload: Doc, docs: list[Doc]) -> list[str]:

@@ -22,6 +22,20 @@ def find(docs: list[Doc], kind: str, ending: str = "") -> Doc:
     return next(d for d in of_kind(docs, kind) if d["metadata"]["name"].endswith(ending))
 
 
+def watcher(docs: list[Doc]) -> Doc:
+    return find(docs, "Deployment", "-document")
+
+
+def gateways(docs: list[Doc]) -> Doc:
+    return find(docs, "Deployment", "-gateway")
+
+
+def servers(docs: list[Doc]) -> list[Doc]:
+    """The workloads that run `roomcast serve`: the nodes, and then the gateways."""
+    deployments = [doc for doc in of_kind(docs, "Deployment") if doc is not watcher(docs)]
+    return of_kind(docs, "StatefulSet") + deployments
+
+
 def is_hook(doc: Doc) -> bool:
     return "helm.sh/hook" in doc["metadata"].get("annotations", {})
 

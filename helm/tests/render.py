@@ -21,8 +21,7 @@ LOOKUP = """{{- define "roomcast.lookup" -}}
 {{- end -}}
 """
 
-# The one value without a default.
-SECRET = "secret=cluster-secret"
+REQUIRED = Path(__file__).with_name("required.yaml")
 
 # Every namespace has this object.
 EMPTY_NAMESPACE: Live = {"ConfigMap/kube-root-ca.crt": {"kind": "ConfigMap"}}
@@ -43,10 +42,12 @@ class Renderer:
     def __call__(self, sets: list[str], live: Live, values: Doc | None = None,
                  is_subchart: bool = False) -> tuple[list[Doc], str]:
         """Returns the objects and Helm's error."""
-        self.values.write_text(json.dumps({"global": {"live": live}, **(values or {})}))
+        own = {**yaml.safe_load(REQUIRED.read_text()), **(values or {})}
+        own = {"rooms": own} if is_subchart else own
+        self.values.write_text(json.dumps({"global": {"live": live}, **own}))
         line = [self.helm, "template", "rel", str(self.parent if is_subchart else self.chart),
                 "--kube-version", self.kube, "-f", str(self.values)]
-        line += [f"--set={'rooms.' * is_subchart}{pair}" for pair in [SECRET, *sets]]
+        line += [f"--set={'rooms.' * is_subchart}{pair}" for pair in sets]
         done = subprocess.run(line, capture_output=True, text=True, timeout=120, check=False)
         return [doc for doc in yaml.safe_load_all(done.stdout) if doc], done.stderr
 

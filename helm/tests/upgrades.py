@@ -6,11 +6,11 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from command import flag
-from objects import Doc, box, find, of_kind, port_names
+from objects import Doc, box, find, gateways, of_kind, port_names
 from render import EMPTY_NAMESPACE, Claim, Renderer, live_objects
 
 GATEWAYS = "gateway.enabled=true"
-RESTART = "settings.resume_window=3m"
+RESTART = "settings.sessions_max=1000"
 SCALED = "gateway.autoscaling.enabled=true"
 
 
@@ -56,6 +56,7 @@ UPGRADES = [
     Upgrade("the end of OnDelete with pod 0 down", ["updateStrategy.type=OnDelete"], [], "second voter",
             ("-0",)),
     Upgrade("more gateways with pod 0 down", [GATEWAYS], [GATEWAYS, "gateway.replicas=3"], bool, ("-0",)),
+    Upgrade("another document with pod 0 down", [], ["document=# other"], bool, ("-0",)),
     Upgrade("a repair", [], [RESTART, "updateStrategy.repairRevision=1"], bool, ("-0",)),
     Upgrade("the override of another revision", [], [RESTART, "updateStrategy.repairRevision=7"],
             "repairRevision=1", ("-0",)),
@@ -92,7 +93,7 @@ UPGRADES = [
     Upgrade("gateways off in two steps", [GATEWAYS, "core.role=all"], [], nodes_serve),
     Upgrade("broken gateways off", [GATEWAYS], [], nodes_serve, ("-gateway",)),
     Upgrade("autoscaling on", [GATEWAYS, "gateway.replicas=4"], [GATEWAYS, SCALED],
-            lambda d: bool(find(d, "Deployment")["spec"].get("replicas") == 4)),
+            lambda d: bool(gateways(d)["spec"].get("replicas") == 4)),
 ]
 
 
@@ -101,14 +102,14 @@ def check_upgrades(render: Renderer, claim: Claim) -> list[Doc]:
     for kind, sets in (("ServiceAccount", ["serviceAccount.create=false", "serviceAccount.name=parents"]),
                        ("Secret", ["image.pullSecrets[0].name=parents"])):
         for name in ("parents", "other"):
-            docs, error = render(sets, {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
+            docs, error = render([*sets, "create=true"], {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
             claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
                   bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
 
     earlier, _ = render([], {})
     find(earlier, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"] = []
     after, error = render([], live_objects(earlier))
-    claim("upgrade: from nodes without a secret", f"is rejected\n{error}", not after and "uninstall" in error)
+    claim("upgrade: from nodes without a secret", f"is rejected\n{error}", not after and "must stop" in error)
 
     hooked: list[Doc] = []
     for case in UPGRADES:

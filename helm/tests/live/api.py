@@ -18,13 +18,12 @@ from .cluster import NAME, Cluster, Json, require
 @dataclass
 class Api:
     port: int
-    token: str = ""
+    token: str
 
     def request(self, path: str, body: Json | None = None) -> str:
-        authorization = {"authorization": f"Bearer {self.token}"} if self.token else {}
         with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
             connection.request("POST" if body else "GET", path, json.dumps(body) if body else None,
-                               {"content-type": "application/json", **authorization})
+                               {"content-type": "application/json", "authorization": f"Bearer {self.token}"})
             return connection.getresponse().read().decode()
 
     def metric(self, prefix: str) -> set[float]:
@@ -49,7 +48,7 @@ class Api:
 
 
 @contextmanager
-def api_of(cluster: Cluster, pod: str = f"{NAME}-0", token: str = "") -> Iterator[Api]:
+def api_of(cluster: Cluster, pod: str = f"{NAME}-0") -> Iterator[Api]:
     """The pod must not restart during the block."""
     line = ["kubectl", "-n", cluster.namespace, "port-forward", f"pod/{pod}", ":4000"]
     with tempfile.NamedTemporaryFile() as log, subprocess.Popen(line, stdout=log, stderr=log) as process:
@@ -57,7 +56,7 @@ def api_of(cluster: Cluster, pod: str = f"{NAME}-0", token: str = "") -> Iterato
             return re.findall(r"127\.0\.0\.1:(\d+) ->", Path(log.name).read_text())
         try:
             cluster.wait("the forwarded port", lambda: bool(ports()), 30)
-            yield Api(int(ports()[0]), token)
+            yield Api(int(ports()[0]), cluster.token)
         finally:
             process.kill()
 

@@ -6,38 +6,36 @@ import json
 import math
 import re
 import secrets
-import shlex
 import tempfile
-import textwrap
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from . import readme
 from .api import api_of
 from .changes import restricted
-from .cluster import FOLDER, NAME, PODS, QUICK, READY, RELEASE, Cluster, Json, require
+from .cluster import NAME, PODS, QUICK, READY, Cluster, Json, require
 from .storage import S3_VALUES, damaged_copies, s3_server, stored
 
-# No client waits for the test's events, so they last only for retention_min.
-BASE = (*QUICK, "settings.retention=1h", "settings.retention_min=1h", "api.expose=true",
-        "backup.enabled=true", "backup.keep=2")
+BASE = (*QUICK, "api.expose=true", "backup.enabled=true", "backup.keep=2")
+KEYS = 'retention = "1h"'
 # Only the test starts these backups.
 VOLUME = (*BASE, "backup.volume.size=1Gi", "backup.schedule=0 0 29 2 *", "backup.maxAge=1d")
 RESTORES = f"-lapp.kubernetes.io/name={NAME}-restore"
 EVENTS = {f"room-{room}": [[room, number] for number in range(80)] for room in range(10)}
 
 
-def publish_events(cluster: Cluster, token: str = "") -> None:
+def publish_events(cluster: Cluster) -> None:
     publishes = [{"rooms": [room], "event": "note", "args": args}
                  for room, events in EVENTS.items() for args in events]
-    with api_of(cluster, token=token) as api:
+    with api_of(cluster) as api:
         response = json.loads(api.request("/v1/publish-batch", {"publishes": publishes}))
     require(all(each["ok"] for each in response["outcomes"]), f"a publish failed: {response}")
 
 
-def expect_events(cluster: Cluster, token: str = "") -> None:
+def expect_events(cluster: Cluster) -> None:
     """Reads from a pod that has joined the restored one."""
-    with api_of(cluster, f"{NAME}-2", token) as api:
+    with api_of(cluster, f"{NAME}-2") as api:
         def history(room: str) -> list[object]:
             response = json.loads(api.request(f"/v1/history?room={room}&last=100"))
             return [event["args"] for event in response.get("events", [])]
@@ -82,13 +80,11 @@ def expect_failed_restore(cluster: Cluster, word: str = "") -> None:
 
 
 def drill(cluster: Cluster) -> None:
-    token = secrets.token_hex(32)
-    values = (*BASE, *S3_VALUES, "backup.schedule=* * * * *", "api.tokenSecret=drill")
-    cluster.kubectl("create", "secret", "generic", "drill", f"--from-literal=tokens=ops all {token}")
+    values = (*BASE, *S3_VALUES, "backup.schedule=* * * * *")
     with restricted(cluster), s3_server(cluster):
-        cluster.reinstall(*values)
+        cluster.reinstall(*values, keys=KEYS)
         old = cluster.one_cluster(3)
-        publish_events(cluster, token)
+        publish_events(cluster)
         early, seen = stored(cluster), set[str]()
 
         def has_pruned() -> bool:
@@ -100,6 +96,7 @@ def drill(cluster: Cluster) -> None:
         cluster.wait("a recent backup in the metric", lambda: backup_age(cluster) < 90, 120)
 
         cluster.clear()
+        cluster.write_document(KEYS)
         require(not cluster.get("pvc")["items"], "a volume has survived")
         backups = stored(cluster)
         cluster.apply("install", *values, "restore.backup=typo.backup", waits=False)
@@ -107,7 +104,7 @@ def drill(cluster: Cluster) -> None:
         cluster.apply("upgrade", f"restore.backup={max(backups)}")
         new = cluster.one_cluster(3)
         require(new != old, "the restored cluster has the old ID")
-        expect_events(cluster, token)
+        expect_events(cluster)
 
         cluster.apply("upgrade")
         require(not cluster.get("jobs", RESTORES)["items"], "an upgrade kept the finished Job")
@@ -118,34 +115,21 @@ def drill(cluster: Cluster) -> None:
         cluster.uninstall()
 
 
-def readme_blocks() -> list[str]:
-    """The blocks of "Restoring", for the test's release."""
-    pattern = r"(?ms)<!-- skip: needs Kubernetes; helm/e2e runs this block -->\n *```sh\n(.*?)^ *```$"
-    blocks = re.findall(pattern, (FOLDER / "README.md").read_text())
-    return [re.sub(r"\bchat\b", RELEASE, textwrap.dedent(block)) for block in blocks]
-
-
 def in_place(cluster: Cluster) -> None:
     """The README's steps, with a backup on a volume."""
     with restricted(cluster), tempfile.TemporaryDirectory() as folder:
-        cluster.reinstall(*VOLUME)
+        cluster.reinstall(*VOLUME, keys=KEYS)
         old = cluster.one_cluster(3)
         require(math.isnan(backup_age(cluster)), "a new cluster reports a backup")
         publish_events(cluster)
         pruned, _, backup = (back_up_now(cluster) for _ in range(3))
         cluster.wait("a recent backup in the metric", lambda: backup_age(cluster) < 90, 30)
         cluster.rejects("already has a cluster", f"restore.backup={backup}")
-        Path(folder, "helm").symlink_to(Path(cluster.chart).resolve())
 
         def run(block: str, name: str = backup) -> None:
-            prelude = f"""cd {shlex.quote(folder)}; backup={name}; printf '%064d\\n' 1 > tokens
-                helm() {{ command {shlex.quote(cluster.helm_program)} "$@"; }}
-                upgrade() {{ helm upgrade {RELEASE} ./helm -n rooms --reset-then-reuse-values; }}
-            """
-            script = (prelude + block).replace("-n rooms", f"-n {cluster.namespace}")
-            cluster.run(["bash", "-e", "-o", "pipefail", "-c", script], READY)
+            readme.run(cluster, folder, f"backup={name}; export ROOMCAST_SECRET={cluster.secret}\n{block}")
 
-        verify, save, stop, install, finish, delete = readme_blocks()
+        verify, save, stop, install, finish, delete = readme.blocks("Restoring")
         run(verify.replace("condition=Complete", "condition=Failed"), pruned)
         run(verify)
         with api_of(cluster) as api:
@@ -154,7 +138,7 @@ def in_place(cluster: Cluster) -> None:
                 "the logs or the revocations were not saved")
         run(stop)
         # The way back: the old disks are intact.
-        run(f"helm install {RELEASE} ./helm -n rooms -f saved.yaml")
+        run("helm install chat ./helm -n rooms -f saved.yaml")
         require(cluster.one_cluster(3) == old, "the old cluster did not return")
         for block in (stop, install, finish, delete):
             run(block)
@@ -163,7 +147,7 @@ def in_place(cluster: Cluster) -> None:
 
 
 def failed_restores(cluster: Cluster) -> None:
-    cluster.reinstall(*VOLUME)
+    cluster.reinstall(*VOLUME, keys=KEYS)
     publish_events(cluster)
     backup = back_up_now(cluster)
     cluster.uninstall()

@@ -10,17 +10,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from .api import Api, api_of, wait_retained
-from .cluster import FOLDER, NAME, PODS, QUICK, READY, RELEASE, Cluster, Failed, require
+from .cluster import FOLDER, NAME, OBJECTS, POLICY, QUICK, READY, RELEASE, WATCHER, Cluster, Failed, require
 
-INBOX = "settings.retention_by_room./#inbox:*"
-POLICY = '["/".guests]\n"lobby" = "join publish"\n'
 CHECKS = f"-lapp.kubernetes.io/name={NAME}-check"
-
-
-def wait_setting(cluster: Cluster, key: str, value: str) -> None:
-    def is_set() -> bool:
-        return any((row["key"], row["value"]) == (key, value) for row in cluster.status()["settings"])
-    cluster.wait(f"{key} to be {value!r}", is_set, 60)
 
 
 @contextmanager
@@ -45,7 +37,7 @@ def flood(api: Api) -> Iterator[bool]:
 
 def full_memory(cluster: Cluster) -> None:
     cluster.reinstall(*QUICK, "resources.limits.memory=192Mi", "resources.requests.memory=192Mi",
-                      "settings.retention_min=10m")
+                      keys='retention_min = "10m"')
     with api_of(cluster) as api:
         batches = flood(api)
 
@@ -57,8 +49,7 @@ def full_memory(cluster: Cluster) -> None:
         cluster.wait("a full state to reject publishes", is_full)
 
     def expect_no_crash() -> None:
-        pods = cluster.get("pods", PODS)["items"]
-        boxes = [box for pod in pods for box in pod["status"]["containerStatuses"]]
+        boxes = [box for pod in cluster.pods() for box in pod["status"]["containerStatuses"]]
         require(not any(box["restartCount"] for box in boxes), f"a member crashed: {boxes}")
 
     expect_no_crash()
@@ -69,22 +60,13 @@ def full_memory(cluster: Cluster) -> None:
 
 
 def merged_settings(cluster: Cluster) -> None:
-    """The README's heartbeat command keeps a room rule, and a rollback undoes the rule's removal."""
-    cluster.reinstall(*QUICK, "replicas=1", "settings.retention=3s", "settings.retention_min=1s",
-                      "settings.resume_window=3s", f"{INBOX}=7d")
-    with api_of(cluster) as api:
-        for room in [*["inbox:a"] * 5, "other"]:
-            api.publish(room)
-    cluster.change("settings.ping_interval_ms=10000", "settings.ping_timeout_ms=5000",
-                   "settings.retention_by_room./#$(POD_NAME)=1d")
-    wait_setting(cluster, "retention-by-room", "/#$(POD_NAME)=1d,/#inbox:*=7d")
-    wait_retained(cluster, "other", 0)
-    wait_retained(cluster, "inbox:a", 5)
-    cluster.change(f"{INBOX}=null")
-    wait_retained(cluster, "inbox:a", 0)
-    cluster.helm("rollback", RELEASE)
-    cluster.wait_ready()
-    wait_retained(cluster, "inbox:a", 5)
+    """The README's heartbeat command keeps the other settings, and the document with its room rule."""
+    cluster.reinstall(*QUICK, "replicas=1", "settings.sessions_max=1000",
+                      keys='retention_by_room = { "/#inbox:*" = "7d" }')
+    cluster.change("settings.ping_interval_ms=10000", "settings.ping_timeout_ms=5000")
+    arguments = cluster.pods()[0]["spec"]["containers"][0]["args"]
+    require({"--sessions-max=1000", "--ping-timeout-ms=5000"} <= set(arguments), f"the flags are {arguments}")
+    require(cluster.setting("retention_by_room") == "/#inbox:*=7d", "the room rule is gone")
 
 
 def invalid_configuration(cluster: Cluster) -> None:
@@ -94,29 +76,27 @@ def invalid_configuration(cluster: Cluster) -> None:
         require(reason in log, f"the check's log does not mention {reason}: {log}")
 
     def deployed() -> list[object]:
-        items = cluster.get("statefulset,deployment,configmap", PODS)["items"]
+        items = cluster.get("statefulset,deployment,configmap", OBJECTS)["items"]
         return [item.get("spec") or item["data"] for item in items]
 
     # The release itself creates this Secret, after the check.
-    secret = ["apiVersion=v1", "kind=Secret", "metadata.name=signing", f"stringData.secrets={'ab' * 32}"]
+    secret = ["apiVersion=v1", "kind=Secret", "metadata.name=signing", f"stringData.hs256={'0123abcd' * 8}"]
     with restricted(cluster):
         cluster.reinstall(*QUICK, "replicas=1", "gateway.enabled=true", "gateway.replicas=1",
-                          "mode=production", f"clients.policy={POLICY}",
-                          "clients.tokenSecret=signing", "clients.audience=e2e",
-                          *(f"extraObjects[0].{pair}" for pair in secret))
-        before = deployed()
-        expect_rejected(f'clients.policy={POLICY}"news" = "join pubish"', "node", "pubish")
+                          "documentSecrets={signing}", *(f"extraObjects[0].{pair}" for pair in secret),
+                          keys='jwt_secret_file = "secrets/hs256"\njwt_audience = "e2e"')
+        before, revision = deployed(), cluster.revision()
+        expect_rejected("settings.cookie=a b", "node", "cookie")
         expect_rejected("gateway.settings.parser=morse", "gateway", "morse")
-        expect_rejected("settings.retention_by_room./#inbox:{sub}=7d", "node", "{sub}")
         require(deployed() == before, "a rejected upgrade changed the release")
-        cluster.apply("upgrade", f'clients.policy={POLICY}"news" = "join publish"')
-        require(deployed() != before, "the corrected policy was not deployed")
+        cluster.apply("upgrade", "settings.cookie=ab")
+        require(deployed() != before, "the corrected setting was not deployed")
         corrected = deployed()
-        # Revision 2 has the invalid policy.
+        # That revision has the invalid cookie.
         with suppress(Failed):
-            cluster.helm("rollback", RELEASE, "2")
+            cluster.helm("rollback", RELEASE, str(int(revision) + 1))
         require(deployed() == corrected, "a rollback deployed a rejected configuration")
-        cluster.helm("rollback", RELEASE, "1", "--wait")
+        cluster.helm("rollback", RELEASE, revision, "--wait")
         require(deployed() == before, "the first configuration is not back")
 
 
@@ -126,28 +106,29 @@ def voter_down(cluster: Cluster) -> None:
     cluster.kubectl("set", "image", f"pod/{NAME}-0", "roomcast=INVALID")
     cluster.kubectl("wait", f"pod/{NAME}-0", "--for=condition=Ready=false", "--timeout=90s", within=100)
     cluster.apply("upgrade", waits=False)
-    error = cluster.rejects("second voter", "settings.resume_window=3m")
+    error = cluster.rejects("second voter", "settings.sessions_max=1000")
     override = re.findall(r"updateStrategy\.repairRevision=\d+", error)
-    cluster.apply("upgrade", "settings.resume_window=3m", *override, waits=False)
+    cluster.apply("upgrade", "settings.sessions_max=1000", *override, waits=False)
     cluster.wait_ready()
-    wait_setting(cluster, "resume-window", "3m")
+    require(all("--sessions-max=1000" in pod["spec"]["containers"][0]["args"] for pod in cluster.pods()),
+            "a pod lacks the setting")
 
 
 def settings_after_backup(cluster: Cluster) -> None:
-    cluster.reinstall(*QUICK, "replicas=1", "cluster.retention=1h")
+    cluster.reinstall(*QUICK, "replicas=1", keys='retention = "1h"')
     with api_of(cluster) as api:
         api.publish("inbox:a")
     with tempfile.TemporaryDirectory() as folder:
         cluster.back_up(folder)
         cluster.clear()
-        cluster.apply("install", *QUICK, "restore.enabled=true", "cluster.retention=2h", f"{INBOX}=7d",
-                      waits=False)
+        cluster.write_document('retention = "2h"\nretention_by_room = { "/#inbox:*" = "7d" }')
+        cluster.apply("install", *QUICK, "restore.enabled=true", waits=False)
         cluster.wait_held(0)
         cluster.shell(cluster.printed("RESTORE")[0], folder)
     cluster.one_cluster(3)
     wait_retained(cluster, "inbox:a", 1)
-    wait_setting(cluster, "retention", "2h")
-    wait_setting(cluster, "retention-by-room", "/#inbox:*=7d")
+    settings = [cluster.setting(key) for key in ("retention", "retention_by_room")]
+    require(settings == ["2h", "/#inbox:*=7d"], f"the settings are {settings}")
 
 
 def gitops(cluster: Cluster) -> None:
@@ -166,26 +147,38 @@ def gitops(cluster: Cluster) -> None:
 
     cluster.clear()
     cluster.values += [*QUICK, "replicas=1", "gateway.enabled=true", "gateway.replicas=2",
-                       "settings.sessions_max=1000", "clients.policyConfigMap=late"]
+                       "create=true", "settings.cookie=a b"]
     try:
         with restricted(cluster):
-            # A ConfigMap that does not exist yet is no error, but an existing one is checked.
-            check("Complete")
-            cluster.kubectl("create", "configmap", "late", "--from-literal=policy.toml=invalid")
             check("Failed")
-            cluster.values += ["clients.policyConfigMap=", f"clients.policy={POLICY}"]
+            cluster.values += ["settings.cookie=ab"]
+            check("Complete")
             kubectl("apply")
             cluster.kubectl("rollout", "status", gateways, within=READY)
+            cluster.wait_ready()
+            pods, version = cluster.pod_ids(), cluster.version()
+            cluster.values += ["create=false"]
+            cluster.write_document(policy=f'{POLICY}"other" = "jion"')
+            kubectl("apply")
+            require(not cluster.succeeds("rollout", "status", WATCHER, "--timeout=20s")
+                    and cluster.version() == version, "an invalid document was accepted")
+            cluster.write_document('resume_window = "3m"')
+            kubectl("apply")
+            cluster.kubectl("rollout", "status", WATCHER, within=READY)
+            require(cluster.setting("resume_window") == "3m" and cluster.pod_ids() == pods,
+                    "the document is not in effect, or a pod restarted")
             cluster.kubectl("annotate", gateways, "kubectl.kubernetes.io/last-applied-configuration-")
             # With this minimum, the autoscaler would not hide a reset to one gateway.
             cluster.values += ["gateway.autoscaling.enabled=true", "gateway.autoscaling.minReplicas=1",
-                               "test.room=other", f'clients.policy={POLICY}"other" = "join"']
+                               "test.room=other"]
             kubectl("apply")
             kubectl("apply")
             check("Complete")
             require(cluster.get(gateways)["spec"]["replicas"] == 2, "the number of gateways changed")
     finally:
         kubectl("delete --ignore-not-found")
+        # `kubectl apply` leaves the earlier documents, and Helm could not adopt them.
+        cluster.kubectl("delete", "configmap", OBJECTS)
 
 
 def compose_builds(_: Cluster) -> None:
@@ -205,7 +198,7 @@ def gateway_drain(cluster: Cluster) -> None:
 STEPS: dict[str, Callable[[Cluster], None]] = {
     "fault 1: the state fills the memory": full_memory,
     "fault 2: a changed setting keeps the room rules": merged_settings,
-    "fault 3: an invalid policy or setting": invalid_configuration,
+    "fault 3: an invalid setting": invalid_configuration,
     "fault 4: a rollout while a voter is down": voter_down,
     "fault 5: new settings for a backup": settings_after_backup,
     "fault 7: helm template and kubectl apply": gitops,

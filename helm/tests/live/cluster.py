@@ -9,6 +9,7 @@ import secrets
 import shlex
 import shutil
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -20,7 +21,10 @@ Json = dict[str, Any]
 FOLDER = Path(__file__).resolve().parents[2]
 RELEASE = "e2e"
 NAME = f"{RELEASE}-roomcast"
-PODS = f"-lapp.kubernetes.io/instance={RELEASE}"
+OBJECTS = f"-lapp.kubernetes.io/instance={RELEASE}"
+PODS = f"{OBJECTS},app.kubernetes.io/component in (node,gateway)"
+WATCHER = f"deployment/{NAME}-document"
+POLICY = '["/".guests]\n"lobby" = "join publish"\n'
 URL = f"http://{NAME}:3000"
 CLIENTS = int(os.environ.get("CLIENTS", "20"))
 # What one `roomcast check` takes; more clients are spread over several.
@@ -58,13 +62,28 @@ class Cluster:
         self.chart = os.environ.get("CHART", str(FOLDER))
         self.image = os.environ.get("IMAGE", "")
         # The scale guard would outlive the namespace, and a test cluster may have one machine.
-        # Some scenarios connect to the addresses of pods.
-        self.values: list[str] = ["mode=development", "secret=cluster-secret", "scaleGuard.enabled=false",
-                                  "antiAffinity=soft", "clients.origins={*}"]
+        self.values: list[str] = [f"secret={RELEASE}", "scaleGuard.enabled=false", "antiAffinity=soft"]
         if self.image:
             repository, _, tag = self.image.rpartition(":")
             self.values += [f"image.repository={repository}", f"image.tag={tag}"]
         self.base = [*self.values]
+        self.secret, self.token = secrets.token_hex(32), secrets.token_hex(32)
+        self.scratch = tempfile.TemporaryDirectory()
+        self.document = Path(self.scratch.name, "cluster.toml")
+        self.write_document()
+
+    def write_document(self, keys: str = "", policy: str = POLICY, tokens: str = "api-tokens") -> None:
+        """Sets the document of the next install or upgrade. `tokens` is a key of a Secret, or empty."""
+        token_file = f'api_token_file = "secrets/{tokens}"' if tokens else ""
+        self.document.write_text(f"{token_file}\n{keys}\n{policy}")
+
+    def create_secret(self) -> None:
+        self.kubectl("delete", "secret", RELEASE, "--ignore-not-found")
+        self.kubectl("create", "secret", "generic", RELEASE, f"--from-literal=secret={self.secret}",
+                     f"--from-literal=api-tokens=ops all {self.token}")
+
+    def patch_secret(self, name: str, key: str, text: str) -> None:
+        self.kubectl("patch", "secret", name, "-p", json.dumps({"stringData": {key: text}}))
 
     def run(self, line: list[str], within: int = 60) -> str:
         try:
@@ -78,6 +97,13 @@ class Cluster:
     def kubectl(self, *words: str, within: int = 60) -> str:
         return self.run(["kubectl", "-n", self.namespace, *words], within)
 
+    def succeeds(self, *words: str) -> bool:
+        try:
+            self.kubectl(*words)
+        except Failed:
+            return False
+        return True
+
     def get(self, *words: str) -> Json:
         found: Json = json.loads(self.kubectl("get", *words, "-o", "json"))
         return found
@@ -90,10 +116,24 @@ class Cluster:
         self.values += more
         self.helm(verb, RELEASE, self.chart, "--timeout", f"{READY}s", *["--wait"] * waits, *self.flags())
 
-    def flags(self) -> list[str]:
-        """The release's values, as arguments for Helm."""
-        file = ["-f", os.environ["VALUES"]] if os.environ.get("VALUES") else []
-        return [*file, *(word for pair in self.values for word in ("--set", pair))]
+    def create(self, *more: str) -> None:
+        """Starts a new cluster, and then removes `create`, as the README does."""
+        self.values += more
+        self.helm("install", RELEASE, self.chart, "--timeout", f"{READY}s", "--wait",
+                  *self.flags("create=true"))
+        self.apply("upgrade")
+
+    def flags(self, *more: str, has_document: bool = True) -> list[str]:
+        """The release's values and these, as arguments for Helm."""
+        files = ["-f", os.environ["VALUES"]] if os.environ.get("VALUES") else []
+        files += [f"--set-file=document={self.document}"] * has_document
+        return [*files, *(f"--set={pair}" for pair in [*self.values, *more])]
+
+    def revision(self) -> str:
+        """The newest revision that Helm has deployed."""
+        history = json.loads(self.helm("history", RELEASE, "-o", "json"))
+        [deployed] = [entry["revision"] for entry in history if entry["status"] == "deployed"]
+        return str(deployed)
 
     def change(self, *values: str, reuse: str = "--reset-then-reuse-values") -> str:
         """Upgrades with only these values, as the README does. Returns Helm's output after the rollout."""
@@ -108,8 +148,25 @@ class Cluster:
         return name
 
     def wait_ready(self) -> None:
-        """Until every pod of the set is ready and of the newest revision."""
+        """Until every pod of the set is ready and of the newest revision, and so is the watcher."""
         self.wait("all nodes to be ready", self.is_ready)
+        self.wait("the watcher to be ready", self.is_applied)
+
+    def is_applied(self) -> bool:
+        watcher = self.get(WATCHER)
+        status = watcher["status"]
+        counts = {status.get(kind) for kind in ("replicas", "readyReplicas", "updatedReplicas")}
+        return status.get("observedGeneration") == watcher["metadata"]["generation"] and counts == {1}
+
+    def pods(self) -> list[Json]:
+        """The nodes and the gateways."""
+        found: list[Json] = self.get("pods", PODS)["items"]
+        return found
+
+    def pod_ids(self) -> set[tuple[str, int]]:
+        """Changes if a pod is replaced, or its container restarts."""
+        return {(pod["metadata"]["uid"], pod["status"]["containerStatuses"][0]["restartCount"])
+                for pod in self.pods()}
 
     def is_ready(self) -> bool:
         workload = self.get("statefulset", NAME)
@@ -144,7 +201,7 @@ class Cluster:
         Gives the machine that they are on.
         """
         name = f"load-{secrets.token_hex(3)}"
-        line = ["roomcast", "check", "--url", URL, "--for", "1h", "--clients"]
+        line = ["roomcast", "check", "--url", URL, "--room", "lobby", "--for", "1h", "--clients"]
         counts = [min(CLIENTS_EACH, CLIENTS - first) for first in range(0, CLIENTS, CLIENTS_EACH)]
         boxes = [{"name": f"load-{place}", "image": self.image_name(),
                   "imagePullPolicy": "IfNotPresent", "command": [*line, str(count)]}
@@ -183,17 +240,24 @@ class Cluster:
         return self.kubectl("logs", pod, "--all-containers").strip()
 
     def file(self, document: Json) -> str:
-        path = Path(os.environ.get("TMPDIR", "/tmp")) / f"{self.namespace}.json"
+        path = Path(self.scratch.name, "object.json")
         path.write_text(json.dumps(document))
         return str(path)
 
     def status(self, ordinal: int = 0) -> Json:
         """What a node says of the cluster."""
         line = ["exec", f"{NAME}-{ordinal}", "-c", "roomcast", "--", "roomcast", "status", "--json"]
-        if "--api-token-file" in self.get("pod", f"{NAME}-{ordinal}")["spec"]["containers"][0]["args"]:
-            line += ["--token-file", "/etc/roomcast/api/tokens"]
         status: Json = json.loads(self.kubectl(*line))
         return status
+
+    def version(self) -> int:
+        """The version of the document."""
+        return int(self.status()["document"]["version"])
+
+    def setting(self, key: str) -> str:
+        """The value of a key of the document, as a node has it in force."""
+        [value] = [row["value"] for row in self.status()["settings"] if row["key"].replace("-", "_") == key]
+        return str(value)
 
     def connected(self) -> int:
         return sum(group["connected"] for group in self.status()["groups"])
@@ -210,7 +274,7 @@ class Cluster:
         """As `ids`, when the new pods are ready and the others have ended."""
         self.apply("upgrade", f"replicas={replicas}")
         self.wait_ready()
-        self.wait("pods to end", lambda: len(self.get("pods", PODS)["items"]) == replicas)
+        self.wait("pods to end", lambda: len(self.pods()) == replicas)
         ids = self.ids()
         if sorted(ids) != list(range(replicas)):
             raise Failed(f"{replicas} pods, but these are the nodes by pod: {ids}")
@@ -218,7 +282,7 @@ class Cluster:
 
     def one_cluster(self, replicas: int) -> str:
         """Waits until the pods are exactly the voters of one cluster. Returns its id."""
-        self.wait_ready()
+        self.wait("all nodes to be ready", self.is_ready)
         self.wait(f"{replicas} members", lambda: len(self.status()["nodes"]) == replicas, 90)
         found = [self.status(ordinal) for ordinal in range(replicas)]
         clusters: set[str] = {status["cluster_id"] for status in found}
@@ -234,15 +298,18 @@ class Cluster:
         self.wait("the pods to end", lambda: not self.get("pods", pods)["items"])
 
     def clear(self) -> None:
-        """Removes the release with its disks and values."""
+        """Removes the release with its disks, values and document, and undoes changes of its Secret."""
         self.uninstall()
         self.kubectl("delete", "pvc,job", "--all")
         self.values = [*self.base]
+        self.write_document()
+        self.create_secret()
 
-    def reinstall(self, *values: str) -> None:
-        """A new cluster, with these values only."""
+    def reinstall(self, *values: str, **document: str) -> None:
+        """A new cluster, with these values only, and these arguments of `write_document`."""
         self.clear()
-        self.apply("install", *values)
+        self.write_document(**document)
+        self.create(*values)
 
     def fails(self, word: str, *words: str) -> str:
         """This Helm command must fail with this word. Returns the error."""
@@ -257,7 +324,7 @@ class Cluster:
     def rejects(self, word: str, *values: str, verb: str = "upgrade") -> str:
         """An upgrade with these values must fail with this word. Returns the error."""
         return self.fails(word, verb, RELEASE, self.chart, "--timeout", f"{READY}s", "--wait",
-                          *self.flags(), *(f"--set={pair}" for pair in values))
+                          *self.flags(*values))
 
     def lose_disks(self, *ordinals: int) -> None:
         pods = [f"{NAME}-{ordinal}" for ordinal in ordinals]
@@ -269,7 +336,7 @@ class Cluster:
         """The commands in the release's notes, from a heading on."""
         notes = self.helm("get", "notes", RELEASE)
         lines = notes[notes.index(heading):].splitlines()
-        return [line.strip() for line in lines if line.startswith(("  kubectl ", "  helm ", "  roomcast "))]
+        return [line.strip() for line in lines if line.startswith(("  kubectl ", "  helm ", "  ROOMCAST_"))]
 
     def shell(self, line: str, folder: str) -> str:
         line = re.sub("^helm", shlex.quote(self.helm_program), line)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import secrets
 import shlex
 import subprocess
 import tempfile
@@ -16,9 +15,8 @@ from .cluster import NAME, RELEASE, Cluster, Failed, LeftOut
 
 def install(cluster: Cluster) -> None:
     cluster.run(["kubectl", "create", "namespace", cluster.namespace])
-    cluster.kubectl("create", "secret", "generic", "cluster-secret",
-                    f"--from-literal=secret={secrets.token_hex(32)}")
-    cluster.apply("install")
+    cluster.create_secret()
+    cluster.create()
 
 
 def round_trip(cluster: Cluster) -> None:
@@ -179,11 +177,9 @@ def sole_founder(cluster: Cluster) -> None:
     cluster.one_cluster(1)
 
 
-def without_operator_token(cluster: Cluster) -> None:
-    """No token may remove a node, and the same upgrade restarts the pod that stays."""
-    cluster.kubectl("create", "secret", "generic", "tokens",
-                    f"--from-literal=tokens=chat-backend backend,read {secrets.token_hex(32)}")
-    cluster.reinstall("api.tokenSecret=tokens")
+def without_tokens(cluster: Cluster) -> None:
+    """The document has no API token, and the same upgrade restarts the pod that stays."""
+    cluster.reinstall(tokens="")
     cluster.apply("upgrade", "replicas=1", "podAnnotations.restart=now")
     cluster.one_cluster(1)
     round_trip(cluster)
@@ -323,7 +319,7 @@ STEPS: dict[str, Callable[[Cluster], None]] = {
     "a machine killed": killed_machine,
     "from a fixed number of nodes": from_static,
     "the sole founder loses its disk": sole_founder,
-    "3 to 1 without an operator's token": without_operator_token,
+    "3 to 1 without API tokens": without_tokens,
     "leftover voters after a reinstall": leftover_voters,
     "a scale-down without permission": without_permission,
     "the guard against kubectl scale": scale_guard,

@@ -10,25 +10,21 @@ from contextlib import suppress
 from pathlib import Path
 
 from .api import api_of
-from .changes import CHECKS, POLICY, flood
-from .cluster import NAME, PODS, QUICK, RELEASE, Cluster, Failed, require
+from .changes import CHECKS, flood
+from .cluster import NAME, QUICK, RELEASE, Cluster, Failed, require
 
 PARENT = {
     "Chart.yaml": json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0",
                               "dependencies": [{"name": "roomcast", "version": "*", "alias": "rooms"}]}),
-    "templates/policy.yaml": json.dumps({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "shop-policy"},
-        "data": {"policy.toml": '["/".guests]\nlobby = "{{ .Values.rule }}"\n'}}),
+    "templates/secret.yaml": json.dumps({
+        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "shop"},
+        "stringData": {"secret": "{{ .Values.secret }}", "api-tokens": "ops all {{ .Values.token }}"}}),
 }
-
-
-def pod_ids(cluster: Cluster) -> set[str]:
-    return {pod["metadata"]["uid"] for pod in cluster.get("pods", PODS)["items"]}
 
 
 def lower_memory(cluster: Cluster) -> None:
     cluster.reinstall(*QUICK, "resources.limits.memory=512Mi", "resources.requests.memory=128Mi",
-                      "settings.retention_min=10m")
+                      keys='retention_min = "10m"')
     with api_of(cluster) as api:
         batches = flood(api)
 
@@ -37,22 +33,20 @@ def lower_memory(cluster: Cluster) -> None:
             return api.state_use() > 0.5
 
         cluster.wait("the state to use half of its limit", is_half_full)
-    pods = pod_ids(cluster)
+    pods = cluster.pod_ids()
     cluster.rejects("config-check-node", "resources.limits.memory=192Mi")
     log = cluster.kubectl("logs", CHECKS, "--tail=-1")
     require("memory" in log, f"the check's log does not mention the memory: {log}")
-    require(pod_ids(cluster) == pods, "the rejected upgrade restarted a pod")
+    require(cluster.pod_ids() == pods, "the rejected upgrade restarted a pod")
     cluster.apply("upgrade", "resources.limits.memory=640Mi")
 
 
 def rejected_revision(cluster: Cluster) -> None:
-    cluster.reinstall(*QUICK, "replicas=1", f"clients.policy={POLICY}")
-    cluster.rejects("config-check-node", f'clients.policy={POLICY}"news" = "pubish"')
+    cluster.reinstall(*QUICK, "replicas=1")
+    cluster.rejects("config-check-node", "settings.cookie=a b")
     cluster.apply("upgrade")
     cluster.fails("config-check-node", "rollback", RELEASE)
-    history = json.loads(cluster.helm("history", RELEASE, "-o", "json"))
-    [deployed] = [entry["revision"] for entry in history if entry["status"] == "deployed"]
-    cluster.helm("rollback", RELEASE, str(deployed))
+    cluster.helm("rollback", RELEASE, cluster.revision())
     cluster.change("log=info")
 
 
@@ -62,21 +56,21 @@ def grown_disks(cluster: Cluster) -> None:
         return str(claim["spec"]["resources"]["requests"]["storage"])
 
     cluster.reinstall(*QUICK, "replicas=1", "persistence.size=1Gi")
-    pods = pod_ids(cluster)
+    pods, revision = cluster.pod_ids(), cluster.revision()
     notes = cluster.change("persistence.size=2Gi")
     require("new disks still get 1Gi" in notes, f"the notes do not mention the size: {notes}")
     cluster.kubectl("delete", "statefulset", NAME, "--cascade=orphan")
     cluster.change()
-    require(size() == "2Gi" and pod_ids(cluster) == pods, "the size is old, or a pod restarted")
+    require(size() == "2Gi" and cluster.pod_ids() == pods, "the size is old, or a pod restarted")
     # Kubernetes may reject that revision's claim template.
     with suppress(Failed):
-        cluster.helm("rollback", RELEASE, "1")
+        cluster.helm("rollback", RELEASE, revision)
     cluster.change("log=info")
 
 
 def subchart(cluster: Cluster) -> None:
     cluster.clear()
-    values = [*cluster.base, *QUICK, "replicas=1", "clients.policyConfigMap=shop-policy"]
+    values = [*cluster.base, *QUICK, "replicas=1", "secret=shop"]
     with tempfile.TemporaryDirectory() as folder:
         for name, text in PARENT.items():
             Path(folder, name).parent.mkdir(exist_ok=True)
@@ -88,16 +82,18 @@ def subchart(cluster: Cluster) -> None:
         else:
             shutil.copy(chart, charts)
 
-        def deploy(rule: str) -> list[str]:
-            return ["upgrade", "--install", "shop", folder, "--wait", f"--set=rule={rule}",
+        def deploy(rule: str, *more: str) -> list[str]:
+            cluster.write_document(policy=f'["/".guests]\nlobby = "{rule}"\n')
+            return ["upgrade", "--install", "shop", folder, "--wait", *more,
+                    f"--set=secret={cluster.secret},token={cluster.token}",
+                    f"--set-file=rooms.document={cluster.document}",
                     *(f"--set=rooms.{pair}" for pair in values)]
 
         try:
-            cluster.helm(*deploy("join"))
-            cluster.fails("config-check-after", *deploy("join pubish"))
+            cluster.helm(*deploy("join", "--set=rooms.create=true"))
             cluster.helm(*deploy("join publish"))
-            cluster.fails("config-check-after", *deploy("join pubish"))
-            cluster.helm("rollback", "shop", "1", "--wait")
+            cluster.fails("UPGRADE FAILED", *deploy("join pubish", "--timeout=30s"))
+            cluster.helm("rollback", "shop", "2", "--wait")
             cluster.kubectl("rollout", "restart", "statefulset/shop-rooms")
             cluster.kubectl("rollout", "status", "statefulset/shop-rooms", within=180)
         finally:
@@ -108,5 +104,5 @@ STEPS: dict[str, Callable[[Cluster], None]] = {
     "a memory limit that the state does not fit": lower_memory,
     "a rollback to a rejected revision": rejected_revision,
     "a rollback after the disks have grown": grown_disks,
-    "a subchart whose parent breaks the policy": subchart,
+    "a subchart whose parent creates the Secret": subchart,
 }

@@ -16,17 +16,18 @@ from .cluster import QUICK, READY, Cluster, Json, require
 
 def run_blocks(cluster: Cluster, folder: str, *blocks: str) -> None:
     """Runs the blocks in the test's Kubernetes namespace, and installs the test's image."""
-    values = [*QUICK, "resources.requests.memory=128Mi", "mode=production"]
-    flags = shlex.join([*cluster.flags(), *(f"--set={pair}" for pair in values)])
+    values = [*QUICK, "resources.requests.memory=128Mi"]
+    flags = shlex.join(cluster.flags(*values, has_document=False))
     prelude = f"""
         cd {shlex.quote(folder)}
+        trap 'kill $(jobs -p) 2> /dev/null || true' EXIT
         kubectl() {{
-          # `kill $!` must reach the program, not a shell around it.
+          # `kill` must reach the program, not a shell around it.
           if [ "$1" = port-forward ]; then exec kubectl -n {cluster.namespace} "$@"; fi
           command kubectl -n {cluster.namespace} "$@"
         }}
         helm() {{
-          if [ "$1" = install ]; then set -- "$@" {flags}; fi
+          if [ "$1" = install ]; then set -- install {flags} "${{@:2}}"; fi
           command {shlex.quote(cluster.helm_program)} -n {cluster.namespace} "$@"
         }}
     """
@@ -55,20 +56,19 @@ def expect_owner(cluster: Cluster, api: Api, own: str, foreign: str) -> None:
 
 def split(cluster: Cluster) -> None:
     install, *steps = guide.commands()
-    token = secrets.token_hex(32)
     cluster.clear()
     with tempfile.TemporaryDirectory() as folder:
         guide.prepare(Path(folder), Path(cluster.chart))
-        Path(folder, "tokens").write_text(f"ops all {token}\n")
+        Path(folder, "tokens").write_text(f"ops all {cluster.token}\n")
         Path(folder, "jwt-secret").write_text(secrets.token_hex(32))
         run_blocks(cluster, folder, install)
-        with api_of(cluster, "a-roomcast-0", token) as old:
+        with api_of(cluster, "a-roomcast-0") as old:
             for org in ("acme", "globex"):
                 expect_accepted(cluster, old, org, "before")
             run_blocks(cluster, folder, *steps)
             expect_owner(cluster, old, "globex", "acme")
     # This pod was not restored: it has joined the new cell.
-    with api_of(cluster, "b-roomcast-2", token) as new:
+    with api_of(cluster, "b-roomcast-2") as new:
         expect_owner(cluster, new, "acme", "globex")
 
 

@@ -1,0 +1,5 @@
+# The values without a default.
+secret: cluster-secret
+document: |
+  ["/".guests]
+  lobby = "join publish"
