@@ -27,7 +27,7 @@ function node(directory, versions, args, variables = {}) {
 async function startNodes(t) {
   const cluster = await Cluster.create({ members: 3 });
   t.after(() => cluster.stop());
-  cluster.command = [binary(), "serve", "--mode", "development", "--backend-policies", "/*=wait"];
+  Object.assign(cluster, { command: [binary(), "serve"], mode: "development", settings: { backends: { "/*": "app" } } });
   await cluster.start();
   return { ROOMCAST_NODES: cluster.nodes.map(({ api }) => api).join(), ROOMCAST_CLIENTS: cluster.nodes.map(({ url }) => url).join() };
 }

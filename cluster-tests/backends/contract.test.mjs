@@ -12,20 +12,21 @@ const { ROOMCAST_BIN, EMBEDDED_BIN, PYTHON, ONLY } = process.env;
 assert.ok(ROOMCAST_BIN && EMBEDDED_BIN && PYTHON, "run these tests with `make backends`");
 
 const path = (name) => fileURLToPath(new URL(name, import.meta.url));
-const waitingNode = () => [ROOMCAST_BIN, "serve", "--backend-policies", "/*=wait"];
+const node = [ROOMCAST_BIN, "serve"], ownedBy = (owner) => () => ({ backends: { "/*": owner } });
 
 /**
- * The commands of each kind. As in Socket.IO, a socket stays connected if its `connection` listener fails in Node.js. Only
- * Socket.IO creates a namespace that the application has not named.
+ * The commands and the settings of each kind. As in Socket.IO, a socket stays connected if its `connection` listener fails in Node.js.
+ * Only Socket.IO creates a namespace that the application has not named.
  */
 const KINDS = {
-  node: { node: waitingNode, application: [process.execPath, path("applications/node.mjs")], createsMain: true, keepsFailedSocket: true },
-  python: { node: waitingNode, application: [PYTHON, "-B", path("applications/python.py")], hidesRecovery: true },
+  node: { node, settings: ownedBy("app"), application: [process.execPath, path("applications/node.mjs")], createsMain: true, keepsFailedSocket: true },
+  python: { node, settings: ownedBy("app"), application: [PYTHON, "-B", path("applications/python.py")], hidesRecovery: true },
   webhook: {
-    node: (hooks) => [ROOMCAST_BIN, "serve", "--webhooks", `/*=http://${hooks}/`],
+    node,
+    settings: (hooks) => ({ webhooks: { "/*": `http://${hooks}/` } }),
     application: [process.execPath, path("applications/webhook.mjs")],
   },
-  embedded: { node: () => [EMBEDDED_BIN] },
+  embedded: { node: [EMBEDDED_BIN], settings: ownedBy("embedded") },
 };
 assert.ok(!ONLY || ONLY in KINDS, `ONLY must be one of: ${Object.keys(KINDS).join(", ")}`);
 

@@ -28,7 +28,9 @@ export class Deployment {
       return it.#streamNode?.api;
     });
     it.hooks = await proxy(() => `127.0.0.1:${it.application?.port ?? cluster.sparePorts[0]}`);
-    cluster.command = [...kind.node(it.hooks.address), "--mode", "development", "--groups", "1"];
+    cluster.command = [...kind.node, "--groups", "1"];
+    cluster.mode = "development";
+    cluster.settings = kind.settings(it.hooks.address);
     cluster.env = { DATABASE_PORT: it.db.port };
     if (!isForTroubles) return it;
     it.limitLinks = await links(cluster);
@@ -51,6 +53,11 @@ export class Deployment {
 
   get log() {
     return this.#cluster.log;
+  }
+
+  /** Starts the nodes for the first time, and applies the document. */
+  startCluster() {
+    return this.#cluster.start();
   }
 
   async startNode(node) {

@@ -152,7 +152,7 @@ export const SCENARIOS = {
   async "The application starts"(it) {
     const release = it.db.hold("start");
     it.db.refuse("admit intruder");
-    const starting = it.nodes.map((node) => it.startNode(node));
+    const starting = [it.startCluster()];
     if (it.kind.application) {
       await Promise.all(starting);
       starting.push(it.startApplication());

@@ -12,12 +12,13 @@ import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
 
 /** @typedef {import("node:child_process").ChildProcess} ChildProcess */
+/** @typedef {string | number | string[] | Record<string, string>} Setting */
 
 const HOST = "127.0.0.1";
 /** The blocks of ports are those of cluster-tests/src/ports.rs, so that all languages can test at once. */
 const BLOCK = 20, LOWEST = 11_000, HIGHEST = 29_000;
-/** An unoptimised node on a busy machine can take many seconds. */
 const SECRET = "only-for-test-clusters-on-loopback";
+/** An unoptimised node on a busy machine can take many seconds. */
 const READY_WITHIN_MS = 60_000;
 
 /** @type {Set<Cluster>} */
@@ -29,6 +30,16 @@ process.on("exit", () => running.forEach((cluster) => cluster.stop()));
 export function binary() {
   if (!process.env.ROOMCAST_BIN) throw new Error("set ROOMCAST_BIN to the path of the roomcast binary");
   return process.env.ROOMCAST_BIN;
+}
+
+/**
+ * Returns a value in TOML, which writes strings, numbers and arrays as JSON does.
+ * @param {Setting} value
+ * @returns {string}
+ */
+function toml(value) {
+  if (typeof value !== "object" || Array.isArray(value)) return JSON.stringify(value);
+  return `{ ${Object.entries(value).map(([key, item]) => `${toml(key)} = ${toml(item)}`).join(", ")} }`;
 }
 
 /** @param {number} port */
@@ -57,6 +68,12 @@ export async function claimPorts() {
 export class Cluster {
   /** The program and the flags of all nodes. Each node adds its own. @type {string[]} */
   command = [];
+  /** The mode of its nodes and its document. @type {"production" | "development"} */
+  mode = "production";
+  /** The keys of its document. Paths are relative to `dir`. @type {Record<string, Setting | undefined>} */
+  settings = {};
+  /** The text that follows those keys in its document. */
+  policy = "";
   /** Further environment variables of its processes. @type {Record<string, string>} */
   env = {};
   /** The gateways are the last items. @type {Node[]} */
@@ -86,8 +103,13 @@ export class Cluster {
     return readFileSync(join(this.dir, "log"), "utf8");
   }
 
+  /** The peer addresses of its members. */
+  get seeds() {
+    return this.nodes.filter((node) => !node.isGateway).map(({ listed }) => listed).join();
+  }
+
   /**
-   * Replaces a private file in one step, because nodes reload their files. Returns its path.
+   * Replaces a private file in one step, because nodes reload their certificates. Returns its path.
    * @param {string} name
    * @param {string | Uint8Array} content
    */
@@ -124,9 +146,36 @@ export class Cluster {
     return Object.assign(child, { exited: once(child, "exit") });
   }
 
-  /** Resolves when all nodes are ready. */
+  /** Starts all nodes, and applies the document, which an empty or restored cluster lacks. Resolves when the nodes are ready. */
   async start() {
-    await Promise.all(this.nodes.map((node) => node.start()));
+    await Promise.all([...this.nodes.map((node) => node.start()), this.apply({ creates: true })]);
+  }
+
+  /** Writes the document, and returns its path. */
+  writeDocument() {
+    const keys = Object.entries(this.settings).map(([key, value]) => (value === undefined ? "" : `${key} = ${toml(value)}\n`));
+    return this.write("cluster.toml", keys.join("") + this.policy);
+  }
+
+  /**
+   * Runs `roomcast apply`, which also reads the files that the document names. Resolves with its output when the document is in
+   * effect on all nodes.
+   * @param {object} change
+   * @param {Cluster["settings"]} [change.settings] Replaces these keys. `undefined` removes a key.
+   * @param {string} [change.policy] Replaces the policy.
+   * @param {boolean} [change.creates] Lets empty nodes bootstrap the cluster.
+   */
+  async apply({ settings = {}, policy = this.policy, creates = false } = {}) {
+    this.settings = { ...this.settings, ...settings };
+    this.policy = policy;
+    const flags = ["--seeds", this.seeds, "--mode", this.mode, "--yes", "--confirm", ...(creates ? ["--create"] : [])];
+    const child = this.spawn([binary(), "apply", this.writeDocument(), ...flags], { ROOMCAST_SECRET: SECRET, ...this.env }, "pipe");
+    let output = "";
+    for (const stream of [child.stdout, child.stderr]) stream?.setEncoding("utf8").on("data", (text) => (output += text));
+    const [code] = await once(child, "close");
+    if (code === 0) return output;
+    const log = running.has(this) ? this.log.slice(-4000) : "";
+    throw new Error(`roomcast apply exited with code ${code}:\n${output}\nthe end of the log:\n${log}`);
   }
 
   /** Kills its processes, and deletes its files. */
@@ -171,15 +220,15 @@ class Node {
   get identity() {
     const members = this.#cluster.nodes.filter((node) => !node.isGateway);
     const role = this.isGateway
-      ? ["--role", "gateway", "--seeds", members.map(({ listed }) => listed).join()]
+      ? ["--role", "gateway", "--seeds", this.#cluster.seeds]
       : ["--node-id", `${this.id}`, "--data-dir", this.dataDir, "--initial-cluster", members.map(({ id, listed }) => `${id}=${listed}`).join()];
     return [...role, "--peer-addr", this.peer];
   }
 
-  /** Resolves when the node is ready. */
+  /** Resolves when the node is ready, for which its cluster needs a document. */
   async start() {
     const cluster = this.#cluster;
-    const line = [...cluster.command, ...this.identity, ...this.flags, "--client-addr", this.client, "--api-addr", this.api];
+    const line = [...cluster.command, "--mode", cluster.mode, ...this.identity, ...this.flags, "--client-addr", this.client, "--api-addr", this.api];
     const child = cluster.spawn(line, { ROOMCAST_SECRET: SECRET, ...cluster.env });
     this.process = child;
     const isReady = () => new Promise((resolve) => {

@@ -22,7 +22,9 @@ export class Deployment {
     this.nodes = cluster.nodes;
     this.limitLinks = await links(cluster);
     const tokens = cluster.write("tokens", `operator all ${OPERATOR_TOKEN}\napplication publish,read ${TOKEN}\n`);
-    cluster.command = [binary, "serve", "--mode", "development", "--groups", "1", "--api-token-file", tokens, ...SMALL_MEMORY];
+    cluster.command = [binary, "serve", "--groups", "1", ...SMALL_MEMORY];
+    cluster.mode = "development";
+    cluster.settings = { api_token_file: tokens };
     await cluster.start();
 
     const servers = new Set(publishers.flatMap(([, { listenersAt }]) => listenersAt ? [listenersAt] : []));

@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,7 @@ import jwt
 from roomcast import AsyncPublisher
 
 sys.path.append(str(Path(__file__).resolve().parents[3] / "cluster-tests/launchers"))
-from launcher import Node, claim_ports
+from launcher import Document, Node, Setting, apply, claim_ports
 
 __all__ = ["DEADLINE_S", "ROOT", "Cluster", "claim_ports", "running", "until"]
 
@@ -45,8 +46,8 @@ async def until(condition: Callable[[], object]) -> None:
 
 
 class Cluster:
-    def __init__(self, folder: Path, nodes: list[Node]) -> None:
-        self.folder, self.nodes = folder, nodes
+    def __init__(self, folder: Path, nodes: list[Node], document: Document) -> None:
+        self.folder, self.nodes, self.document = folder, nodes, document
         self.api_token = (folder / "tokens").read_text().split()[-1]
         self.secret = (folder / "secret").read_text()
         self.ports = [node.client_port for node in nodes]
@@ -58,6 +59,12 @@ class Cluster:
         command = [os.environ["ROOMCAST_BIN"], *flags]
         subprocess.run(command, cwd=self.folder, env={}, check=True, timeout=DEADLINE_S)
 
+    async def apply(self, policy: str | None = None, **settings: Setting) -> None:
+        """Changes the document. The files that it names are read again."""
+        policy = self.document.policy if policy is None else policy
+        self.document = replace(self.document, settings={**self.document.settings, **settings}, policy=policy)
+        await asyncio.to_thread(apply, self.nodes, self.document)
+
     def backup(self) -> None:
         self._run("backup", "--api", self.apis[0], "--token-file", "tokens", "--to", "backup")
 
@@ -68,6 +75,7 @@ class Cluster:
         shutil.rmtree(node.data_dir)
         self._run("restore", *node.identity, "--from", "backup")
         node.start()
+        await self.apply()
         await self.ready()
 
     async def ready(self) -> None:
@@ -110,14 +118,15 @@ class Cluster:
 
 
 @contextlib.contextmanager
-def running(folder: Path, size: int, *flags: str) -> Iterator[Cluster]:
+def running(folder: Path, size: int, *flags: str, **settings: Setting) -> Iterator[Cluster]:
+    """`flags` are for each node, and `settings` for the document."""
     tokens = f"tests all 0{secrets.token_hex(32)}"
-    files = {"tokens": tokens, "secret": secrets.token_hex(32), "policy.toml": POLICY}
+    files = {"tokens": tokens, "secret": secrets.token_hex(32)}
     for name, text in files.items():
         (folder / name).write_text(text)
-    common = (
-        f"serve --groups 1 --api-token-file tokens --jwt-secret-file secret --jwt-audience {AUDIENCE}"
-        " --policy-file policy.toml --backend-policies /backend-*=wait,/python-socketio//test-*=wait"
-    )
-    with Node.cluster(folder, size, [os.environ["ROOMCAST_BIN"], *common.split(), *flags], env={}) as nodes:
-        yield Cluster(folder, nodes)
+    access = {"api_token_file": "tokens", "jwt_secret_file": "secret", "jwt_audience": AUDIENCE}
+    backends = {"/backend-*": "tests", "/python-socketio//test-*": "tests"}
+    document = Document(settings={**access, "backends": backends, **settings}, policy=POLICY)
+    command = [os.environ["ROOMCAST_BIN"], "serve", "--groups=1", *flags]
+    with Node.cluster(folder, size, command, {}, document) as nodes:
+        yield Cluster(folder, nodes, document)

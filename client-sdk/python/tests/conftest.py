@@ -26,7 +26,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture(scope="session")
 def forgetful(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """One node that retains five events per namespace."""
-    with running(tmp_path_factory.mktemp("forgetful"), 1, "--retention-count=5") as node:
+    with running(tmp_path_factory.mktemp("forgetful"), 1, retention_count=5) as node:
         asyncio.run(node.ready())
         yield node
 

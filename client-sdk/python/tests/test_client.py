@@ -273,7 +273,7 @@ async def test_a_restarted_subscriber_skips_nothing_if_its_store_is_one_session_
 
 
 async def test_a_subscribers_handled_loss_is_not_reported_again(namespace: str, tmp_path: Path) -> None:
-    with running(tmp_path, 1, "--retention-count=5", "--subscriber-events=5") as node:
+    with running(tmp_path, 1, retention_count=5, subscriber_events=5) as node:
         await node.ready()
         async with Listener(node, namespace, subscriber="mail") as first:
             await first.join("live")

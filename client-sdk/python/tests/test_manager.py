@@ -55,7 +55,7 @@ count("parent", range(20, 30))
 
 
 async def test_each_mode_waits_at_the_start_and_reports_gaps(world: World, tmp_path: Path) -> None:
-    node = world.enter_context(running(tmp_path, 1, "--retention-count=100", "--event-bytes-max=1KiB"))
+    node = world.enter_context(running(tmp_path, 1, retention_count=100, event_bytes_max="1KiB"))
     proxy = await world.enter_async_context(Proxy(node.api_ports))
     direct: Options = {"nodes": node.apis, "channel": "acme", "token": node.api_token}
     urls = [world.server(mode, **direct | {"nodes": proxy.address}) for mode in MODES]
@@ -290,8 +290,7 @@ async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
     (tmp_path / "tokens").write_text(
         f"web publish,read,{channel} {'1' * 64}\njobs publish,{channel} {'2' * 64}"
     )
-    (tmp_path / "policy.toml").write_text('["/*"]\n"*" = "join publish history"')
-    await node.restart(0, signal.SIGKILL)
+    await node.apply('["/*"]\n"*" = "join publish history"', backends={})
     options: Options = {"nodes": node.apis, "channel": "acme", "tls": Tls(tmp_path / "ca")}
     _, peer = await serve(world, options | {"token": "1" * 64})
 

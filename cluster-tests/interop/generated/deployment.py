@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import websocket
-from launcher import HOST, Node
+from launcher import HOST, Document, Node
 
 DEADLINE_S = 60
 # The webhook application's response to each type of request.
@@ -118,11 +118,12 @@ def deploy(folder: Path) -> Iterator[Deployment]:
     (folder / "webhook-secret").write_text(f"whsec_{secrets.token_hex(32)}")
     with ThreadingHTTPServer((HOST, 0), Application) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        command = [os.environ["ROOMCAST_BIN"], "serve", "--mode=development", "--api-token-file=tokens"]
-        command += [f"--webhooks=/hooks=http://{HOST}:{server.server_port}/"]
-        command += ["--webhook-secret-file=webhook-secret"]
+        command = [os.environ["ROOMCAST_BIN"], "serve"]
+        webhooks = {"/hooks": f"http://{HOST}:{server.server_port}/"}
+        files = {"api_token_file": "tokens", "webhook_secret_file": "webhook-secret"}
+        document = Document("development", {"webhooks": webhooks, **files})
         try:
-            with Node.cluster(folder, 1, command, {}) as [node]:
+            with Node.cluster(folder, 1, command, {}, document) as [node]:
                 deployment = Deployment(node, token, requests)
                 deployment.wait_until_ready()
                 yield deployment
