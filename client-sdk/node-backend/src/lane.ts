@@ -68,7 +68,7 @@ export class Lane implements Wait {
   removeOversized(): void {
     for (let job; (job = this.head) && !("call" in job) && sizeOf(job) > EVENT_BYTES_MAX;) {
       this.jobs.splice(0, 1, ...job.replace?.() ?? []);
-      if (!job.replace) job.done(new RoomcastError("too_large", `its ${String(sizeOf(job))} bytes exceed the nodes' event_bytes_max`));
+      if (!job.replace) job.done(new RoomcastError("too_large", `its ${String(sizeOf(job))} bytes exceed the cluster's event_bytes_max`));
     }
   }
 

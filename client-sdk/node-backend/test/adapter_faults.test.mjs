@@ -8,10 +8,10 @@ import { Emitter } from "../dist/esm/index.js";
 import { Follower } from "../dist/esm/follower.js";
 import { Nodes } from "../dist/esm/nodes.js";
 import { CHANNEL, proxy, recover, RECOVERY, server, visitor } from "./adapters.mjs";
-import { ownNodes, ROLLBACKS } from "./own_nodes.mjs";
+import { ownNodes, ROLLBACKS, UNOWNED } from "./own_nodes.mjs";
 import { application, freePort, program, sleep, until, warnings } from "./world.mjs";
 
-const SHORT_RETENTION = ["--retention", "5s", "--retention-min", "5s"];
+const SHORT_RETENTION = { settings: { retention: "5s", retention_min: "5s" } };
 const RECONNECT = { reconnection: true, reconnectionDelay: 50, reconnectionDelayMax: 200 };
 
 /** Publishes an event, and waits until the retention has removed it. */
@@ -28,7 +28,7 @@ async function outlastRetention([node]) {
 
 test("300 clients that heard nothing for longer than the retention survive their server", async (t) => {
   // All clients must recover within the retention, also on a busy machine.
-  const { nodes } = await ownNodes(1, ["--retention", "30s", "--retention-min", "30s"]), port = await freePort();
+  const { nodes } = await ownNodes(1, { settings: { retention: "30s", retention_min: "30s" } }), port = await freePort();
   const killed = await program(t, "keeper.mjs", { PORT: port, CHANNEL, ROOMCAST_NODES: nodes.join() });
   const other = await server(t, { nodes }, RECOVERY);
   const sockets = await Promise.all(Array.from({ length: 300 }, () => visitor(t, { port })));
@@ -134,7 +134,8 @@ for (const [rollback, save, load] of ROLLBACKS) {
 
 test("the documented scopes suffice, and a rejected event blocks nothing", async (t) => {
   const [worker, token] = ["1", "2"].map((digit) => digit.repeat(64));
-  const { nodes } = await ownNodes(1, ["--event-bytes-max", "10000"], `worker publish ${worker}\nserver publish,read ${token}\n`);
+  const tokens = `worker publish ${worker}\nserver publish,read ${token}\n`;
+  const { nodes } = await ownNodes(1, { tokens, settings: { ...UNOWNED, event_bytes_max: 10_000 } });
   const one = await server(t, { nodes, token }), socket = await visitor(t, one), emitter = new Emitter({ nodes, channel: CHANNEL, token: worker });
   emitter.emit("worker");
   await emitter.close();
@@ -148,7 +149,7 @@ test("the documented scopes suffice, and a rejected event blocks nothing", async
 test("a token for only its channel lets an emitter reach only that channel", async (t) => {
   const [token, worker, publisher] = ["1", "2", "3"].map((digit) => digit.repeat(64)), channel = "/acme-adapter";
   const tokens = `server publish,read,${channel} ${token}\nworker publish,sockets,read,${channel} ${worker}\npublisher publish ${publisher}\n`;
-  const { nodes } = await ownNodes(1, [], tokens);
+  const { nodes } = await ownNodes(1, { tokens, settings: UNOWNED });
   const failures = async (options) => {
     const errors = [], emitter = new Emitter({ nodes, channel, token: worker, onError: ({ code }) => errors.push(code), ...options });
     emitter.socketsJoin("room");

@@ -160,7 +160,7 @@ test("a new process does not list the sockets of a node that died before its sta
 });
 
 test("a middleware that exceeds the call timeout is reported", async (t) => {
-  const { nodes, clients } = await ownNodes(1, ["--backend-call-timeout", "12s"]), errors = [];
+  const { nodes, clients } = await ownNodes(1, { flags: ["--backend-call-timeout", "12s"] }), errors = [];
   await application(t, (io) => io.use(() => undefined), { nodes, onError: (error) => errors.push(error) });
   const user = connect(`http://${clients[0]}`, { reconnection: false });
   t.after(() => user.disconnect());
@@ -169,7 +169,7 @@ test("a middleware that exceeds the call timeout is reported", async (t) => {
 
 test("an application with a token for only its namespace leaves the main namespace to the nodes, also while it starts", async (t) => {
   const token = "1".repeat(64), errors = [];
-  const { nodes, port } = await ownNodes(1, ["--backend-policies", "/chat=wait"], `chat backend,read,/chat ${token}\n`);
+  const { nodes, port } = await ownNodes(1, { settings: { backends: { "/chat": "chat" } }, tokens: `chat backend,read,/chat ${token}\n` });
   const io = new Server(), roomcast = useRoomcast(io, { nodes, token, onError: (error) => errors.push(error) });
   t.after(() => io.close());
   await sleep(200);
@@ -182,7 +182,8 @@ test("an application with a token for only its namespace leaves the main namespa
 
 for (const declared of ["/chat", /^\/ch\w+$/]) {
   test(`processes with only ${declared} notify each other of a dead node`, async (t) => {
-    const token = "1".repeat(64), steps = [], cluster = await ownNodes(3, [], `chat backend,read,/ch* ${token}\n`);
+    const token = "1".repeat(64), steps = [];
+    const cluster = await ownNodes(3, { settings: { backends: { "/ch*": "chat" } }, tokens: `chat backend,read,/ch* ${token}\n` });
     const start = (onDisconnect) => application(t, (io) => io.of(declared).on("connection", (socket) => {
       socket.on("disconnect", onDisconnect);
     }), { nodes: cluster.nodes.slice(1), token });
@@ -198,7 +199,8 @@ for (const declared of ["/chat", /^\/ch\w+$/]) {
 }
 
 test("a namespace that the token does not allow leaves the other namespaces served", { timeout: 30_000 }, async (t) => {
-  const token = "1".repeat(64), { nodes, clients } = await ownNodes(1, [], `limited backend,read,/b,/late ${token}\n`);
+  const token = "1".repeat(64), backends = { "/b": "limited", "/late": "limited" };
+  const { nodes, clients } = await ownNodes(1, { settings: { backends }, tokens: `limited backend,read,/b,/late ${token}\n` });
   const start = (...names) => {
     const io = new Server(), errors = [], { start: ready } = useRoomcast(io, { nodes, token, onError: ({ message }) => errors.push(message) });
     t.after(() => io.close());
@@ -229,4 +231,27 @@ test("a namespace that the token does not allow leaves the other namespaces serv
   late.io.of("/b");
   await late.ready();
   await connects("/b");
+});
+
+test("a namespace is served whenever the document gives it to the token, and its absence disturbs no other", { timeout: 120_000 }, async (t) => {
+  const token = "1".repeat(64), errors = [], own = (...names) => ({ settings: { backends: Object.fromEntries(names.map((name) => [name, "shop"])) } });
+  const cluster = await ownNodes(1, { mode: "production", tokens: `shop backend,read ${token}\n`, ...own("/a") });
+  const io = new Server(), { start } = useRoomcast(io, { nodes: cluster.nodes, token, onError: ({ message }) => errors.push(message) });
+  t.after(() => io.close());
+  for (const name of ["/a", "/b"]) io.of(name).on("connection", (socket) => socket.on("echo", (value, ack) => ack(value)));
+  const rejected = () => errors.flatMap((text) => /"(.*)" is not served: the token shop does not own/.exec(text)?.[1] ?? []);
+  const isServed = async (name) => assert.equal(await (await visitor(t, cluster, name, { reconnection: true })).timeout(20_000).emitWithAck("echo", 1), 1);
+  await start();
+  const steady = await visitor(t, cluster, "/a");
+  // The package asks for the other namespace again in this time.
+  await sleep(6000);
+  assert.deepEqual([await steady.timeout(20_000).emitWithAck("echo", 1), rejected()], [1, ["/b"]]);
+
+  await cluster.apply(own("/a", "/b"));
+  await isServed("/b");
+  await cluster.apply(own("/other"));
+  await until(() => errors.some((text) => text.includes("none of the application's namespaces")));
+  await cluster.apply(own("/a", "/b"));
+  await Promise.all(["/a", "/b"].map(isServed));
+  assert.deepEqual(rejected().sort(), ["/a", "/b", "/b"]);
 });

@@ -17,7 +17,7 @@ const TRANSPORTS = ["polling", "websocket"], COOKIE = "session=secret";
 async function startNode(isSecure) {
   const cluster = await Cluster.create({ members: 1 });
   after(() => cluster.stop());
-  cluster.command = [binary(), "serve", "--mode", "development", "--backend-policies", "/*=wait"];
+  Object.assign(cluster, { command: [binary(), "serve"], mode: "development", settings: { backends: { "/*": "app" } } });
   if (isSecure) {
     cluster.ca = cluster.issue("client");
     cluster.command.push("--client-tls-cert-file", join(cluster.dir, "client.crt"), "--client-tls-key-file", join(cluster.dir, "client.key"));

@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { visitor } from "./adapters.mjs";
-import { ownNodes } from "./own_nodes.mjs";
+import { ownNodes, UNOWNED } from "./own_nodes.mjs";
 import { isEchoCompressed, rawSession, total } from "./wire.mjs";
 import { until } from "./world.mjs";
 
 test("compression", { timeout: 120_000 }, async (t) => {
-  const { nodes, clients, port } = await ownNodes(2, ["--websocket-compression", "1KiB", "--allow-eio3", "on", "--backend-policies", "/none=wait"]);
+  const { nodes, clients, port } = await ownNodes(2, { flags: ["--websocket-compression", "1KiB", "--allow-eio3", "on"], settings: UNOWNED });
 
   await t.test("a broadcast is compressed once per window size, and a small one never", async (t) => {
     const offers = [true, true, true, { serverMaxWindowBits: 10 }, { serverMaxWindowBits: 12 }, { serverMaxWindowBits: 8 }, false];

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Emitter } from "../dist/esm/index.js";
 import { server, visitor } from "./adapters.mjs";
-import { ownNodes } from "./own_nodes.mjs";
+import { ownNodes, UNOWNED } from "./own_nodes.mjs";
 import { application, client, heard, nodes, sleep, until } from "./world.mjs";
 
 for (const [route, code] of [["close-namespaces", "namespace_closed"], ["begin-split", "namespace_moving"]]) {
@@ -88,7 +88,7 @@ async function fill(nodes, namespace) {
 }
 
 test("a full namespace is reported, and delays neither another namespace nor its own disconnect", async (t) => {
-  const cluster = await ownNodes(1, ["--memory-limit", "128MiB", "--backend-policies", "/unused=wait"]), { nodes } = cluster;
+  const cluster = await ownNodes(1, { flags: ["--memory-limit", "128MiB"], settings: UNOWNED }), { nodes } = cluster;
   const quiet = await visitor(t, cluster, "/quiet");
   let banned = await visitor(t, cluster, "/full");
   const adapter = await server(t, { nodes, channel: "/full" }), errors = [], warned = watchWaits(t);

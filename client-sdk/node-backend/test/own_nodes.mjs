@@ -19,16 +19,19 @@ export const ROLLBACKS = [["a restore", "backup", "restore"], ["a start from cop
 /** A policy that lets guests of `/chat` use one room. */
 export const CHAT_POLICY = '["/chat".guests]\n"room" = "join publish"\n';
 
-/** Starts a cluster, and stops the previous one. `tokens` and `policy` are the contents of an API token file and a policy file. */
-export async function ownNodes(count, flags = [], tokens = undefined, policy = undefined) {
+/** Without an owner, a namespace has the built-in handler while no application serves it. */
+export const UNOWNED = { backends: undefined };
+
+/**
+ * Starts a cluster, and stops the previous one. `settings` and `policy` form its document, which by default gives all namespaces to
+ * the API token `app`. `tokens` and `jwtSecret` are the contents of its files.
+ */
+export async function ownNodes(count, { flags = [], mode = "development", settings, policy = "", tokens, jwtSecret } = {}) {
   latest?.stop();
   const cluster = latest = await Cluster.create({ members: count });
   const backup = join(cluster.dir, "backup"), processes = [];
-  if (tokens) flags = [...flags, "--api-token-file", cluster.write("tokens", tokens)];
-  if (policy) flags = [...flags, "--policy-file", cluster.write("policy.toml", policy)];
-  if (!flags.includes("--backend-policies")) flags = [...flags, "--backend-policies", "/*=wait"];
-  if (!flags.includes("--mode")) flags = [...flags, "--mode", "development"];
-  cluster.command = [binary(), "serve", ...flags];
+  const files = { api_token_file: tokens && cluster.write("tokens", tokens), jwt_secret_file: jwtSecret && cluster.write("jwt-secret", jwtSecret) };
+  Object.assign(cluster, { mode, policy, command: [binary(), "serve", ...flags], settings: { backends: { "/*": "app" }, ...files, ...settings } });
   const [nodes, clients] = ["api", "client"].map((address) => cluster.nodes.map((node) => node[address]));
   const start = (i) => {
     const ready = cluster.nodes[i].start();
@@ -37,8 +40,15 @@ export async function ownNodes(count, flags = [], tokens = undefined, policy = u
   };
   const kill = (i) => cluster.nodes[i].kill();
   const each = (action) => Promise.all(cluster.nodes.map((node, i) => action(i, node)));
-  await each(start);
+  const startAll = () => Promise.all([each(start), cluster.apply({ creates: true })]);
+  /** A rollback leaves no document. A single node would meanwhile apply an empty one, and give the clients to the built-in handler. */
+  const startAfterRollback = () => {
+    if (count === 1) cluster.nodes[0].flags = ["--document", cluster.writeDocument()];
+    return startAll();
+  };
+  await startAll();
   return {
+    apply: (change) => cluster.apply(change),
     nodes, clients, processes, start, kill, port: clients[0].split(":")[1],
     backup: () => run("backup", "--api", nodes[0], "--to", backup),
     /** With `--split`, the nodes become the new cell of a split. */
@@ -47,7 +57,7 @@ export async function ownNodes(count, flags = [], tokens = undefined, policy = u
       const name = randomUUID();
       await each((_, { dataDir }) => rmSync(dataDir, { recursive: true }));
       await each((_, { identity }) => run("restore", "--from", backup, "--new-cluster", name, ...flags, ...identity));
-      await each(start);
+      await startAfterRollback();
     },
     /** Copies the disks of paused nodes, so that their clients stay connected. */
     async copyDisks() {
@@ -58,7 +68,7 @@ export async function ownNodes(count, flags = [], tokens = undefined, policy = u
     async putCopiesBack() {
       await each(kill);
       await each((_, node) => (node.dataDir += "-copy"));
-      await each(start);
+      await startAfterRollback();
     },
   };
 }

@@ -1,13 +1,10 @@
 // Socket.IO 2 clients, without sticky sessions. Needs ROOMCAST_BIN.
 import assert from "node:assert/strict";
 import { createHmac } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import fc from "fast-check";
 import { server } from "./adapters.mjs";
-import { CHAT_POLICY, ownNodes } from "./own_nodes.mjs";
+import { CHAT_POLICY, ownNodes, UNOWNED } from "./own_nodes.mjs";
 import { call, exchange, next, oldClient, rawSession, scatter, total } from "./wire.mjs";
 import { application, heard, until } from "./world.mjs";
 
@@ -62,7 +59,7 @@ async function transcript(t, address, options) {
 }
 
 test("an application behaves as on Socket.IO with allowEIO3", LIMIT, async (t) => {
-  const { nodes, clients } = await ownNodes(3, [...ALLOW, "--websocket-compression", "100"]);
+  const { nodes, clients } = await ownNodes(3, { flags: [...ALLOW, "--websocket-compression", "100"] });
   const reference = await server(t, undefined, { allowEIO3: true }), address = await scatter(t, clients);
   handlers(reference.io);
   await application(t, handlers, { nodes }, { connectionStateRecovery: {} });
@@ -73,7 +70,7 @@ test("an application behaves as on Socket.IO with allowEIO3", LIMIT, async (t) =
 });
 
 test("heartbeats, moves and drains", LIMIT, async (t) => {
-  const { nodes, clients, processes } = await ownNodes(3, [...ALLOW, "--ping-interval-ms", "200", "--backend-policies", "/none=wait"]);
+  const { nodes, clients, processes } = await ownNodes(3, { flags: [...ALLOW, "--ping-interval-ms", "200"], settings: UNOWNED });
   const session = await rawSession(t, clients[0], 3);
   await exchange(session.at(clients[1]), "1:2");
   await (await session.upgrade(clients[2])).receive("3");
@@ -118,15 +115,10 @@ function sign(sub, age = 0) {
   return `${body}.${createHmac("sha256", SECRET).update(body).digest("base64url")}`;
 }
 
-function nodeWithTokens(t, ...flags) {
-  const folder = mkdtempSync(join(tmpdir(), "roomcast-test-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, "secret"), SECRET, { mode: 0o600 });
-  return ownNodes(1, [...ALLOW, "--jwt-secret-file", join(folder, "secret"), "--jwt-audience", AUDIENCE, "--backend-policies", "/none=wait", ...flags]);
-}
+const nodeWithTokens = (...flags) => ownNodes(1, { flags: [...ALLOW, ...flags], jwtSecret: SECRET, settings: { ...UNOWNED, jwt_audience: AUDIENCE } });
 
 test("tokens and options in the query", LIMIT, async (t) => {
-  const { clients: [address] } = await nodeWithTokens(t, "--offsets", "all");
+  const { clients: [address] } = await nodeWithTokens("--offsets", "all");
   const token = sign("ada"), expired = sign("ada", 7200);
 
   const main = oldClient(t, address, { query: { token } });
@@ -157,7 +149,7 @@ test("tokens and options in the query", LIMIT, async (t) => {
 });
 
 test("a renewal accepts the spellings of a connect", LIMIT, async (t) => {
-  const { clients: [address] } = await nodeWithTokens(t), token = `Bearer ${sign("ada")}`;
+  const { clients: [address] } = await nodeWithTokens(), token = `Bearer ${sign("ada")}`;
   const socket = oldClient(t, `${address}/chat`, { query: { token } });
   assert.deepEqual(await call(socket, "token", token), [{ ok: true }]);
   for (const absent of ["", null, "null"]) assert.equal((await call(socket, "token", absent))[0].error.code, "token_invalid");
@@ -183,8 +175,8 @@ test("the query that a socket repeats does not override the current token", LIMI
     }
     await io.close();
   };
-  await check(await nodeWithTokens(t), common);
-  await check(await ownNodes(1, ALLOW), [
+  await check(await nodeWithTokens(), common);
+  await check(await ownNodes(1, { flags: ALLOW }), [
     ...common,
     [{ token: "first", name: "Ann" }, { token: "second", name: "Bob" }, conflict],
     ...["", null, undefined].map((token) => [{ token: ann, name: "Ann" }, { token }, { token: `${token}` }]),
@@ -192,12 +184,13 @@ test("the query that a socket repeats does not override the current token", LIMI
 });
 
 test("a handshake without a version is Engine.IO 3", LIMIT, async () => {
-  const { clients: [address] } = await ownNodes(1, ALLOW);
+  const { clients: [address] } = await ownNodes(1, { flags: ALLOW });
   assert.match(await exchange(`http://${address}/socket.io/?transport=polling&b64=1`), /^\d+:0\{/);
 });
 
 test("the main namespace is acknowledged while nothing serves it", LIMIT, async (t) => {
-  const { nodes, clients } = await ownNodes(2, [...ALLOW, "--mode", "production", "--backend-policies", "/chat=builtin"], `tests all ${SECRET}\n`, CHAT_POLICY);
+  const settings = { backends: { "/": "tests" } };
+  const { nodes, clients } = await ownNodes(2, { flags: ALLOW, mode: "production", settings, tokens: `tests all ${SECRET}\n`, policy: CHAT_POLICY });
   const moved = oldClient(t, await scatter(t, clients), { reconnection: true, reconnectionDelay: 50 });
   const early = oldClient(t, clients[0]), greetings = heard(moved, "hello");
   await until(() => early.connected && moved.connected && moved.io.engine.transport.name === "websocket");

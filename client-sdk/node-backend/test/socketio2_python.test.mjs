@@ -2,10 +2,10 @@
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { CHAT_POLICY, ownNodes } from "./own_nodes.mjs";
+import { CHAT_POLICY, ownNodes, UNOWNED } from "./own_nodes.mjs";
 
 test("python-socketio 4 uses a node that serves only /chat", async () => {
-  const { clients: [address] } = await ownNodes(1, ["--allow-eio3", "on", "--mode", "production", "--backend-policies", "/chat=builtin"], undefined, CHAT_POLICY);
+  const { clients: [address] } = await ownNodes(1, { flags: ["--allow-eio3", "on"], mode: "production", settings: UNOWNED, policy: CHAT_POLICY });
   await promisify(execFile)(".tools/venv/bin/python", ["cluster-tests/interop/python/client_v4.py", `http://${address}`], {
     cwd: new URL("../../../", import.meta.url),
     env: { ...process.env, PYTHONPATH: ".tools/python-socketio-4", no_proxy: "*" },

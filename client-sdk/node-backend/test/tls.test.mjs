@@ -13,7 +13,7 @@ const FORWARDED = [["https", true], ["wss", true], ["HTTPS, http", true], ["http
 for (const scheme of ["http", "https"]) {
   test(`handshake.secure follows a proxy's header, or else the client port (${scheme})`, { timeout: 120_000 }, async (t) => {
     const cluster = await Cluster.create({ members: 1, gateways: 1 });
-    cluster.command = [binary(), "serve", "--mode", "development", "--backend-policies", "/*=wait"];
+    Object.assign(cluster, { command: [binary(), "serve"], mode: "development", settings: { backends: { "/*": "app" } } });
     if (scheme === "https") {
       cluster.ca = cluster.issue("client");
       cluster.command.push("--client-tls-cert-file", join(cluster.dir, "client.crt"), "--client-tls-key-file", join(cluster.dir, "client.key"));

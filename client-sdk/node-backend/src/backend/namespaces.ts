@@ -14,6 +14,10 @@ const NAMESPACES_MAX = 65_536, NAME_BYTES_MAX = 256;
 const REGISTRATIONS_MAX = 64;
 /** A node names the first namespace that the token does not allow, with at most 200 characters. */
 const FORBIDDEN = new RegExp(`${OUTSIDE_TOKEN} and cannot use the namespace (.+)`), NAMED_LENGTH_MAX = 200;
+/** A node names the first namespace that the cluster's document does not give to the token. */
+const UNOWNED = / does not own the namespace (.+); expected in the document/;
+/** `roomcast apply` can give such a namespace to the token at any time. Its clients wait this long at most. */
+const UNOWNED_RETRY_MS = 5000;
 
 /** Keeps the nodes informed of the namespaces that this process serves. */
 export class Namespaces {
@@ -32,6 +36,8 @@ export class Namespaces {
   private patterns: string[] = [];
   /** The names that rely on a pattern which the nodes may still reject. */
   private readonly covered = new Set<string>();
+  /** The names that were reported as not owned, and that no node has accepted since. */
+  private readonly unowned = new Set<string>();
   private isOutdated = false;
   /** The last registration, until it has a result. */
   private registration: Operation | undefined;
@@ -70,25 +76,42 @@ export class Namespaces {
     }
   }
 
-  /** Stops serving the namespace that a node's error names as outside the token. Returns false for any other error. */
+  /** Stops serving the namespace that a node's error names as outside the token, or as not owned by it. Returns false for any other error. */
   dropForbidden(reason: string): boolean {
-    const named = FORBIDDEN.exec(reason)?.[1];
+    const unowned = UNOWNED.exec(reason)?.[1], named = unowned ?? FORBIDDEN.exec(reason)?.[1];
     if (named === undefined) return false;
     const name = this.served.has(named) || named.length < NAMED_LENGTH_MAX ? named : [...this.served].find((other) => other.startsWith(named));
     if (name === undefined) return false;
     if (!this.served.delete(name)) return false;
     this.forbidden.add(name);
     this.patterns = this.patterns.filter((other) => other !== name);
-    this.reject([name], reason);
+    const isNews = !this.unowned.has(name);
+    if (isNews) this.reject([name], reason);
+    if (unowned) this.retryLater(name);
     for (const other of [...this.covered]) if (matches(name, other) && this.covered.delete(other)) this.serve(other);
-    if (this.isEmpty) this.giveUp();
+    if (this.isEmpty) this.giveUp(isNews);
     else this.changed();
     return true;
   }
 
-  private giveUp(): void {
-    this.failure = new RoomcastError("forbidden", "the token allows none of the application's namespaces; add them to the token, and restart");
-    this.report(this.failure);
+  private retryLater(name: string): void {
+    this.unowned.add(name);
+    setTimeout(() => {
+      if (this.isDraining) this.retryLater(name);
+      else if (this.forbidden.delete(name)) this.serve(name);
+    }, UNOWNED_RETRY_MS).unref();
+  }
+
+  /** A later loss of an accepted namespace is reported again. */
+  private noteAccepted(): void {
+    if (this.registration) return;
+    for (const name of this.unowned) if (this.served.has(name)) this.unowned.delete(name);
+  }
+
+  private giveUp(isNews: boolean): void {
+    const remedy = this.unowned.size ? "give them to the token in the key `backends` of the cluster's document" : "add them to the token, and restart";
+    this.failure = new RoomcastError("forbidden", `the token allows none of the application's namespaces; ${remedy}`);
+    if (isNews) this.report(this.failure);
     this.link().redial();
     this.setEmptied();
     this.emptied = this.nextEmptied();
@@ -121,6 +144,7 @@ export class Namespaces {
 
   welcomed(): void {
     if (this.isOutdated) this.changed();
+    else this.noteAccepted();
   }
 
   private describe(): Hello {
@@ -135,7 +159,8 @@ export class Namespaces {
     const registration = this.registration = { get register() { return describe(); } };
     this.operations.submit(registration, "ordered", ({ error }) => {
       if (this.registration === registration) this.registration = undefined;
-      if (error && !this.dropForbidden(error.message) && !this.isDraining) this.reject([...this.served].slice(-1), error.message);
+      if (!error) this.noteAccepted();
+      else if (!this.dropForbidden(error.message) && !this.isDraining) this.reject([...this.served].slice(-1), error.message);
     });
   }
 

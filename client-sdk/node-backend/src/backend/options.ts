@@ -105,15 +105,15 @@ export function warnOfOptions(options: Partial<ServerOptions>): void {
     if (value === undefined || (typeof value !== "function" && JSON.stringify(value) === JSON.stringify(standard))) continue;
     warn(`roomcast: the server option \`${name}\` has no effect${setting ? `; use the nodes' setting \`${setting}\`` : ""}`);
   }
-  if (options.cors) warn("roomcast: the server option `cors` sets no headers on the nodes; use their setting `cors_origins` too");
+  if (options.cors) warn("roomcast: the server option `cors` sets no headers on the nodes; also set `cors_origins` in the cluster's document");
 }
 
 /** Warns of what the cluster does not provide. */
 export function warnOfLimits(limits: Limits__Output, maxDisconnectionDuration = 0, maxHttpBufferSize = 0): void {
   if (maxDisconnectionDuration && maxDisconnectionDuration !== limits.resumeWindowMs) {
-    warn(`roomcast: \`maxDisconnectionDuration\` has no effect; the nodes' setting \`resume_window\` is ${String(limits.resumeWindowMs)} ms`);
+    warn(`roomcast: \`maxDisconnectionDuration\` has no effect; the cluster's setting \`resume_window\` is ${String(limits.resumeWindowMs)} ms`);
   }
   if (maxHttpBufferSize > limits.eventBytesMax) {
-    warn(`roomcast: \`maxHttpBufferSize\` exceeds the nodes' setting \`event_bytes_max\`, which is ${String(limits.eventBytesMax)}`);
+    warn(`roomcast: \`maxHttpBufferSize\` exceeds the cluster's setting \`event_bytes_max\`, which is ${String(limits.eventBytesMax)}`);
   }
 }

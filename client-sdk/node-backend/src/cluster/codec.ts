@@ -1,4 +1,4 @@
-// Converts records to events and back. A record that exceeds the nodes' `event_bytes_max` travels in parts.
+// Converts records to events and back. A record that exceeds the cluster's `event_bytes_max` travels in parts.
 import { randomUUID } from "node:crypto";
 import { RoomcastError } from "../errors.js";
 import { LARGE_BYTES, type Outcome, type Publish } from "../lane.js";
