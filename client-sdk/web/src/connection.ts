@@ -6,6 +6,7 @@ import { fetchToken, haveSameClaims, retryStale, type Token, tryToken } from "./
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
 import { describeMismatch } from "./version.js";
 import { deletedIds, type Entry, type Session, snapshot, toEvent } from "./wire.js";
+import { Withdrawal } from "./withdrawal.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
@@ -66,6 +67,8 @@ export class Connection {
   #claimsCheck?: Promise<void>;
   /** Whether the server has closed the latest link because of a revocation. */
   #isRevoked = false;
+  /** It is set while the server rejects a client that it has admitted before. */
+  #withdrawal?: Withdrawal;
   readonly #setState: (state: ConnectionState) => void;
 
   constructor(readonly url: string, readonly options: ClientOptions, readonly report: Report, setState: (state: ConnectionState) => void) {
@@ -123,6 +126,7 @@ export class Connection {
       // Only a connect shows the user of a cookie, or what changed claims allow. It also holds back events while `getToken` fails.
       // It would leave the outcome of an unfinished call unknown.
       for (const write of this.writes) await new Promise((resolve) => write.onEnd(resolve));
+      if (this.#withdrawal) return false;
       this.#isRechecking = true;
       await this.until(this.scope, () => this.link);
       this.link?.scope.end(RECHECK);
@@ -186,7 +190,10 @@ export class Connection {
     for (let attempt = 0, failures = 0; ; attempt++) {
       const start = Date.now();
       const error = await retryStale(this.scope, this.report, (isRetry) => this.#connect(isRetry)).catch((cause: unknown) => cause);
-      if (!hasCode(error, "unavailable")) throw error;
+      if (!hasCode(error, "unavailable")) {
+        await this.#awaitAdmission(error as RoomcastError);
+        continue;
+      }
       if (error === RECHECK) {
         attempt--;
         continue;
@@ -198,6 +205,18 @@ export class Connection {
         scope.listen(globalThis, "online", resolve);
       });
     }
+  }
+
+  /** Waits for the next attempt if a change of the cluster's document can explain a rejection. Otherwise, it throws the error. */
+  async #awaitAdmission(error: RoomcastError): Promise<void> {
+    const { session, scope } = this;
+    // A user without a token has signed out. A namespace that the policy no longer lists has no code of its own.
+    const isWithdrawn = hasCode(error, "forbidden", "token_invalid") || error.message === "Invalid namespace" ||
+      (hasCode(error, "token_missing") && !session?.identity_hash);
+    if (!isWithdrawn || !session || scope.reason || this.#isRechecking) throw error;
+    if (!this.#withdrawal) this.report((this.#withdrawal = new Withdrawal(error)).error);
+    this.#showOffline(this.#withdrawal.error);
+    await this.#withdrawal.wait(scope, error);
   }
 
   /** The URL for messages. Its query can have a secret. */
@@ -332,6 +351,7 @@ export class Connection {
     this.link = link;
     this.session = session;
     this.#isRevoked = false;
+    this.#withdrawal = undefined;
     this.log?.(`session ${session.id} ${session.recovered ? "recovered" : `started (${session.reason})`}`);
     this.linkedAt = at;
     this.#clockSkew = at - Date.now();

@@ -32,6 +32,8 @@ export type ErrorCode =
 
 export class RoomcastError extends Error {
   override readonly name = "RoomcastError";
+  /** It is true if the server has withdrawn a permission, and the client continues automatically when that permission returns. */
+  declare readonly retrying?: boolean;
 
   constructor(readonly code: ErrorCode, message: string, cause?: unknown) {
     super(message, cause === undefined ? {} : { cause });

@@ -24,6 +24,8 @@ export interface Feed {
   hasOlder: boolean;
   /** Whether the events come from the history. */
   isReading: boolean;
+  /** Whether the feed waits for a withdrawn room, or still reads the events that it has missed meanwhile. */
+  readonly isPaused: () => boolean;
 }
 
 /**
@@ -31,8 +33,9 @@ export interface Feed {
  *
  * The acknowledgement of a join divides them: later events arrive live, and earlier ones come from `history`.
  * The replay of `join` cannot serve here, because it omits the events that the session has received for another subscription.
+ * `paused` gets the error of a withdrawn room. Any other error ends the feed's scope.
  */
-export function openFeed(memberships: Memberships, rooms: string[], options: SubscribeOptions, progress: Progress): Feed {
+export function openFeed(memberships: Memberships, rooms: string[], options: SubscribeOptions, progress: Progress, paused: Report): Feed {
   const { connection } = memberships;
   const scope = new Scope(connection.scope);
   const queue: (Entry | Backlog)[] = [];
@@ -46,7 +49,8 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   progress.select(rooms);
   scope.onEnd(() => (queue.length = 0));
-  const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true, isReading: false };
+  const isPaused = () => !!membership.withdrawal;
+  const feed: Feed = { scope, ready: scope.wait((resolve) => (setReady = resolve)), loadOlder, hasOlder: true, isReading: false, isPaused };
   let paging: Promise<unknown> = feed.ready.catch(ignore);
   const membership: Membership = new Membership(memberships, scope, rooms, {
     joining: pause,
@@ -54,6 +58,7 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
     // The new link may lead to a restored log, in which the end of a backlog has no meaning.
     resumed: () => firstBacklog() >= 0 && membership.join(),
     received: receive,
+    paused,
   });
   memberships.add(membership);
   return feed;
@@ -173,6 +178,9 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   function caughtUp(through: string): void {
     advance(through);
     setReady();
+    if (!isPaused()) return;
+    membership.withdrawal = undefined;
+    void guard("onResume", () => options.onResume?.(), connection.report);
   }
 
   async function catchUp(through: string): Promise<void> {

@@ -5,6 +5,7 @@ import { request, type RequestOptions } from "./request.js";
 import { ignore, Scope } from "./scope.js";
 import { fetchToken, retryStale } from "./tokens.js";
 import type { Entry } from "./wire.js";
+import { Withdrawal } from "./withdrawal.js";
 
 /** A node accepts a token for 30 seconds after `exp`. The rest is a margin for the estimate of its clock. */
 const LEEWAY_MS = 25_000;
@@ -29,6 +30,8 @@ export interface MembershipObserver {
   /** The session has continued on a new link, with all rooms and events. */
   resumed(): void;
   received?(entry: Entry): void;
+  /** The server has withdrawn a room, and the membership waits for it. Without this method, the membership ends instead. */
+  paused?(error: RoomcastError): void;
 }
 
 /** An unfinished publish, which may still wait at the gate. */
@@ -40,14 +43,21 @@ export interface Write {
 /** The observer of a membership that exists only for unfinished publishes. */
 const UNOBSERVED: MembershipObserver = { joining: ignore, joined: ignore, resumed: ignore };
 
-/** Keeps the session in some rooms, and renews their room tokens. It ends its scope if the server denies a room. */
+/**
+ * Keeps the session in some rooms, and renews their room tokens. If the server denies a room, the membership ends its scope. It
+ * only pauses if the server has allowed that room before, without a room token.
+ */
 export class Membership {
   isJoined = false;
-  /** Lasts from one `join` to the next. */
+  /** Lasts until the next `join` or pause. */
   term = new Scope();
+  /** It is set at a pause. The observer removes it when it works again, because it can need more permissions than a join. */
+  withdrawal?: Withdrawal;
+  /** The rooms whose latest successful join had no room token. */
+  readonly #allowed = new Set<string>();
   /** The server's time until which each room token is certain to be valid. */
   readonly #deadlines = new Map<string, number>();
-  /** The rooms whose denial or removal has ended the membership. */
+  /** The rooms whose denial or removal has ended or paused the membership. */
   #denied: string[] = [];
   /** Counts the server's requests for new tokens. */
   #renewalRequests = 0;
@@ -91,7 +101,7 @@ export class Membership {
         if (!Array.isArray(names)) return;
         const lost = rooms.filter((room) => names.includes(room));
         if (!lost.length) return;
-        if (reason === "removed") this.#deny(lost, new RoomcastError(reason, `the server has removed this client from ${lost.join()}`));
+        if (reason === "removed") this.deny(lost, new RoomcastError(reason, `the server has removed this client from ${lost.join()}`));
         else this.join(lost);
       },
     });
@@ -104,10 +114,7 @@ export class Membership {
   join(lost: string[] = [], granted: string[] = [], offset?: string): void {
     // No event is passed on after a token's deadline, so the position of an expiry does not matter.
     const unexpected = lost.filter((room) => this.isJoined && this.connection.now() < (this.#deadlines.get(room) ?? Infinity));
-    this.term.end();
-    const term = (this.term = new Scope(this.scope));
-    this.isJoined = false;
-    this.#deadlines.clear();
+    const term = this.#nextTerm([]);
     this.observer.joining(unexpected);
     let pending = this.rooms.length;
     const acknowledged = ({ offset }: { offset: string }) => {
@@ -119,8 +126,9 @@ export class Membership {
     for (const room of this.rooms) {
       if (offset && granted.includes(room)) {
         this.#ownership.take(room);
+        this.#allowed.add(room);
         acknowledged({ offset });
-      } else this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.#deny([room], error));
+      } else this.#enter(term, room, acknowledged).catch((error: RoomcastError) => term.reason ?? this.deny([room], error));
     }
   }
 
@@ -138,6 +146,11 @@ export class Membership {
     }
   }
 
+  /** Whether no join is pending. */
+  get isSettled(): boolean {
+    return this.isJoined || this.#denied.length > 0;
+  }
+
   /** Whether a publish to the room may depend on this membership's room token. */
   mayGrant(room: string): boolean {
     return !this.#denied.includes(room) && (!this.isJoined || this.#deadlines.has(room));
@@ -151,9 +164,26 @@ export class Membership {
     this.isJoined = previous.isJoined && !this.#hasLapsed();
   }
 
-  #deny(rooms: string[], error: RoomcastError): void {
+  /** Ends or pauses the membership. A retry asks for one room, and for no token, so that it costs only one request. */
+  deny(rooms: string[], error: RoomcastError): void {
+    const [room = ""] = rooms;
     this.#denied = rooms;
-    this.scope.end(error);
+    if (!this.observer.paused || !hasCode(error, "forbidden") || !this.#allowed.has(room)) return this.scope.end(error);
+    const term = this.#nextTerm(rooms);
+    const isNew = !this.withdrawal;
+    const withdrawal = (this.withdrawal ??= new Withdrawal(error));
+    const retry = () => this.#plainJoin(term, room, () => this.join()).catch((next: RoomcastError) => term.reason ?? this.deny(rooms, next));
+    withdrawal.wait(term, error).then(retry, () => term.reason ?? this.scope.end(error));
+    this.connection.wake();
+    if (isNew) this.observer.paused(withdrawal.error);
+  }
+
+  #nextTerm(denied: string[]): Scope {
+    this.term.end();
+    this.isJoined = false;
+    this.#denied = denied;
+    this.#deadlines.clear();
+    return (this.term = new Scope(this.scope));
   }
 
   /** Whether a room token may have expired. The event `left` can arrive after later events, or not at all. */
@@ -167,24 +197,28 @@ export class Membership {
     return needsToken;
   }
 
-  /** Joins one room. With a room token, it joins again after half of each token's time, and at the server's request. */
-  async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
-    const { connection } = this;
+  #plainJoin(term: Scope, room: string, joined: (reply: Joined) => void): Promise<Joined> {
     const ownership = this.#ownership;
     let reject: () => void;
-    const plainJoin = () => request<Joined>(connection, term, "join", [room], {
+    return request<Joined>(this.connection, term, "join", [room], {
       sending: () => (reject = ownership.request(room)),
       failed: ({ code }) => code === "forbidden" && reject(),
-      acknowledged(reply) {
+      acknowledged: (reply) => {
         if (reply.assigned) ownership.release(room);
         else ownership.take(room);
+        this.#allowed.add(room);
         joined(reply);
       },
     });
+  }
+
+  /** Joins one room. With a room token, it joins again after half of each token's time, and at the server's request. */
+  async #enter(term: Scope, room: string, joined: (reply: { offset: string }) => void): Promise<unknown> {
+    const { connection } = this;
     const rejected = connection.token;
     const needsToken = this.#needsToken(room);
     try {
-      if (!needsToken) return await plainJoin();
+      if (!needsToken) return await this.#plainJoin(term, room, joined);
     } catch (error) {
       if (!hasCode(error, "forbidden")) throw error;
     }
@@ -194,7 +228,7 @@ export class Membership {
       if (!token?.room_grant) {
         // The policy may allow the room to a login token with newer claims.
         const isAllowed = !needsToken && !this.#deadlines.has(room) && (await connection.adoptNewClaims(term, rejected));
-        if (isAllowed) return void (await plainJoin());
+        if (isAllowed) return void (await this.#plainJoin(term, room, joined));
         throw new RoomcastError("forbidden", `no permission: join ${JSON.stringify(room)}`);
       }
       const deadline = token.exp * 1000 + LEEWAY_MS;
@@ -202,9 +236,10 @@ export class Membership {
         const isRenewal = this.#deadlines.has(room);
         if (isRenewal && this.#hasLapsed()) return this.join();
         this.#deadlines.set(room, deadline);
+        this.#allowed.delete(room);
         if (!isRenewal) joined(reply);
       };
-      await request(connection, term, "join", [room, { token: token.text }], { sending: () => ownership.take(room), acknowledged });
+      await request(connection, term, "join", [room, { token: token.text }], { sending: () => this.#ownership.take(room), acknowledged });
       return deadline;
     };
     for (let isRenewal = false; ; isRenewal = true) {
@@ -248,7 +283,7 @@ export class Memberships {
 
   /** Whether no join of a room is pending. */
   isSettled(room: string): boolean {
-    return [...(this.#byRoom.get(room) ?? [])].every(({ isJoined }) => isJoined);
+    return [...(this.#byRoom.get(room) ?? [])].every(({ isSettled }) => isSettled);
   }
 
   /** A leave ends the room token's permissions, so it waits for the publishes that are unfinished now. */

@@ -79,11 +79,14 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
       if (query.page && reply.offset !== offset) return subscribe();
       if (!query.page && reply.members) sockets.clear();
       isSubscribed = true;
+      membership.withdrawal = undefined;
       hasAllPages = !reply.next;
       take(reply);
       if (reply.next) read(attempt, { page: reply.next });
     };
-    membership.read(attempt, "presence", [room, query], { acknowledged }).catch((error: RoomcastError) => attempt.reason ?? scope.end(error));
+    // A list that has had an offset has lost its permission. Another one has never had it.
+    const failed = (error: RoomcastError) => attempt.reason ?? (offset ? membership.deny([room], error) : scope.end(error));
+    membership.read(attempt, "presence", [room, query], { acknowledged }).catch(failed);
   };
   const subscribe = () => {
     isSubscribed = false;
@@ -91,7 +94,15 @@ function watch(memberships: Memberships, scope: Scope, room: string, set: (state
     read((loading = new Scope(membership.term)), { after: hasAllPages ? offset : undefined });
   };
 
-  const membership: Membership = new Membership(memberships, scope, [room], { joining: () => (isSubscribed = false), joined: subscribe, resumed: subscribe });
+  const membership: Membership = new Membership(memberships, scope, [room], {
+    joining: () => (isSubscribed = false),
+    joined: subscribe,
+    resumed: subscribe,
+    paused(error) {
+      isSubscribed = hasAllPages = false;
+      set({ ...EMPTY_PRESENCE, error });
+    },
+  });
   scope.add(connection.observers, {
     notified({ event, args }) {
       const diff = args[0] as Changes | undefined;

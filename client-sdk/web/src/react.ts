@@ -76,6 +76,7 @@ export function useSubscription<Events, Data, Status>(
       onGap: options.onGap && ((gap) => latest.options.onGap(gap)),
       onDelete: (deletion) => latest.options.onDelete?.(deletion),
       onSignal: (signal) => latest.options.onSignal?.(signal),
+      onResume: () => latest.options.onResume?.(),
       onError: options.onError && ((error) => latest.options.onError?.(error)),
     }));
     return subscription.unsubscribe;

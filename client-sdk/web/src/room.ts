@@ -97,19 +97,27 @@ export function roomStore(gate: Gate, rooms: string[], options: RoomOptions, rep
       scope.end();
     };
 
-    const feed = openFeed(memberships, rooms, { last, onEvent, onDelete, onSignal, onGap }, progress);
+    const onResume = () => {
+      isReady = true;
+      show({ error: undefined });
+    };
+    const stopped: Report = (error) => {
+      isReady = false;
+      // Until the list is ready again, `onEvent` changes this array, which the listeners must not see.
+      events = [...events];
+      // The events may belong to the organization that the user has signed out of.
+      if (isProvisional && hasCode(error, "forbidden")) set({ ...EMPTY_ROOM, error });
+      else update({ error, ready: false, hasOlder: false, loadingOlder: false });
+    };
+
+    const feed = openFeed(memberships, rooms, { last, onEvent, onDelete, onSignal, onGap, onResume }, progress, stopped);
     scope.onEnd(feed.scope.end);
     feed.scope.onEnd((error) => {
       if (scope.reason) return;
       scope.end();
-      // The events may belong to the organization that the user has signed out of.
-      if (isProvisional && hasCode(error, "forbidden")) set({ ...EMPTY_ROOM, error });
-      else update({ error, ready: false, hasOlder: false, loadingOlder: false });
+      stopped(error);
     });
-    feed.ready.then(() => {
-      isReady = true;
-      show({ error: undefined });
-    }, ignore);
+    feed.ready.then(onResume, ignore);
 
     loadOlder = async (count) => {
       if (isLoading) return;

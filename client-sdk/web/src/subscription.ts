@@ -19,22 +19,24 @@ export function openSubscription(gate: Gate, rooms: Rooms, options: SubscribeOpt
   function start(names: string[]) {
     const scope = new Scope();
     let parts: Parts | undefined;
-    scope.onEnd((error) => {
+    let feed: Feed | undefined;
+    const failed: Report = (error) => {
       if (error === CLOSED) return;
       // The callback may use the subscription, which may not have been returned yet.
       if (onError) queueMicrotask(() => void guard("onError", () => onError(error), report));
       else if (!parts?.connection.scope.reason) report(error);
-    });
+    };
+    scope.onEnd(failed);
     const opened = scope.wait<Feed>((resolve) => gate.enter(scope, (entered) => {
       if (entered !== owner) progress = new Progress();
       owner = parts = entered;
-      const feed = openFeed(parts.memberships, names, options, progress);
+      feed = openFeed(parts.memberships, names, options, progress, failed);
       resolve(feed);
       scope.onEnd(feed.scope.end);
       feed.scope.onEnd(scope.end);
     }));
     opened.catch(ignore);
-    return { scope, opened, key: JSON.stringify(names) };
+    return { scope, opened, key: JSON.stringify(names), isRunning: () => !scope.reason && !feed?.isPaused() };
   }
 
   /** Waits for the latest list, even if that changes meanwhile. Nothing needs to await the result. */
@@ -58,7 +60,7 @@ export function openSubscription(gate: Gate, rooms: Rooms, options: SubscribeOpt
     },
     setRooms(next) {
       const [names, previous] = [roomList(next), current];
-      if (isUnsubscribed || (!previous.scope.reason && previous.key === JSON.stringify(names))) return;
+      if (isUnsubscribed || (previous.isRunning() && previous.key === JSON.stringify(names))) return;
       // In this order, the session does not leave the rooms that remain.
       current = start(names);
       previous.scope.end();

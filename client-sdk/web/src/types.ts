@@ -129,8 +129,10 @@ export interface SubscribeOptions<Events = AnyEvents, Data = unknown> {
   onDelete?: (deletion: Deletion) => unknown;
   /** Receives the volatile events. */
   onSignal?: (signal: RoomEvent<Events, Data>) => unknown;
-  /** Receives the error that has ended the subscription. */
+  /** Receives the error that has ended the subscription. An error with `retrying` has only paused it. */
   onError?: (error: RoomcastError) => unknown;
+  /** Is called when a paused subscription runs again, after its missed events or their gap. */
+  onResume?: () => unknown;
   /** Starts with this many earlier events, counted over all rooms. A stored position takes precedence. */
   last?: number;
   /**
@@ -160,7 +162,7 @@ export interface Subscription<Events = AnyEvents, Data = unknown> {
   readonly loadOlder: (count?: number) => Promise<Page<Events, Data>>;
   /**
    * Changes the rooms, and replaces `ready`. The rooms that remain continue from their history, and a new room starts like a new
-   * subscription. It also restarts a subscription that an error or the client's `close` has ended. The list cannot be empty.
+   * subscription. It also restarts a subscription that an error or the client's `close` has stopped. The list cannot be empty.
    */
   readonly setRooms: (rooms: Rooms) => void;
   readonly unsubscribe: () => void;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 import { becomes, codesOf, concurrently, failsWith, follow, POLICY, range, record, serially, startFixture, unique, until, watch } from "./fixture.mjs";
 
-const { cluster, user, fill } = await startFixture({ policy: `${POLICY}["/closing"]\n["/staff"]\nconnect = false\n`, flags: ["--sessions-per-identity-max", "1"] });
+const { cluster, user, fill } = await startFixture({ policy: `${POLICY}["/closing"]\n["/staff"]\nconnect = false\n`, settings: { sessions_per_identity_max: 1 } });
 
 const renew = ({ sub }) => cluster.api("renew-tokens", { identity: sub });
 const grant = (room) => room && { room_grant: { room, allow: "history" } };
@@ -205,24 +205,4 @@ serially("a wrong device clock", () => {
       });
     }
   }
-});
-
-serially("a changed policy", () => {
-  it("ends what it no longer allows", async (t) => {
-    const [ada, bob, guest, room] = [await user(t), await user(t), await user(t, { getToken: undefined }), unique()];
-    const [lost, kept, visit] = [await follow(ada.client, unique("live:")), await follow(ada.client, room), await follow(guest.client, unique())];
-    const presence = await watch(ada.client.presence(room));
-    cluster.setPolicy('["/"]\n"open:*" = "join"\n');
-    await becomes(() => codesOf(lost), ["forbidden"]);
-    assert.equal((await guest.reaches("failed")).error.code, "token_missing");
-    assert.equal(visit.errors.length, 1);
-
-    await t.test("a member list ends at the room's next change", async () => {
-      await follow(bob.client, room);
-      await becomes(() => [presence.get().error?.code, presence.get().members], ["forbidden", []]);
-      assert.ok(presence.states.every(({ members }) => members.length < 2));
-    });
-    await fill(room, [1]);
-    await becomes(() => kept.log, [1]);
-  });
 });

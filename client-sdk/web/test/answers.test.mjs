@@ -11,7 +11,7 @@ import { createElement } from "react";
 import { becomes, concurrently, POLICY, range, serially, unique, until } from "./fixture.mjs";
 import { startCluster } from "./support/cluster.mjs";
 
-const cluster = await startCluster({ policy: POLICY, members: 3, flags: ["--groups", "1", "--retention-by-namespace", "/brief=2s"] });
+const cluster = await startCluster({ policy: POLICY, members: 3, flags: ["--groups", "1"], settings: { retention_by_namespace: { "/brief": "2s" } } });
 after(cluster.stop);
 
 const { window } = new JSDOM();

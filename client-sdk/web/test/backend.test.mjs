@@ -14,7 +14,8 @@ const server = createServer(async (request, response) => {
 });
 await once(server.listen(0, "127.0.0.1").unref(), "listening");
 const url = `http://127.0.0.1:${server.address().port}`;
-const { user } = await startFixture({ flags: ["--mode", "development", "--webhooks", `/app=${url}`, "--backend-policies", "/down=refuse"] });
+// The nodes have no embedded application, so that namespace's clients must retry.
+const { user } = await startFixture({ mode: "development", settings: { webhooks: { "/app": url }, backends: { "/down": "embedded" } } });
 
 concurrently("a backend", () => {
   for (const [code, data] of [["rejected"], ["unpaid", { code: "unpaid" }]]) {

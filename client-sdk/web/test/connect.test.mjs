@@ -4,7 +4,7 @@ import { it } from "node:test";
 import "@roomcast/client/dist/roomcast.min.js";
 import { becomes, codesOf, concurrently, follow, NO_RECOVERY, range, record, startFixture, unique, watch } from "./fixture.mjs";
 
-const { cluster, user, fill, hasMembers } = await startFixture({ flags: ["--event-bytes-max", "1KiB"] });
+const { cluster, user, fill, hasMembers } = await startFixture({ settings: { event_bytes_max: "1KiB" } });
 
 concurrently("a connect", () => {
   it("replaces the joins of all subscriptions, also after a lost session", async (t) => {
@@ -51,6 +51,7 @@ concurrently("a connect", () => {
     claims.teams = [];
     await ada.offline();
     await becomes(() => codesOf(seen), ["forbidden"]);
+    seen.unsubscribe();
     assert.deepEqual(ada.sent("join"), [["team:red"]]);
     await hasMembers(room, 0);
   });

@@ -86,6 +86,9 @@ export async function watch(store) {
   return { ...store, states, stop };
 }
 
+/** The start of an event with an acknowledgement ID, in any namespace. */
+const REQUEST = /^2(\/[^,]+,)?\d+\[/;
+
 /** A WebSocket transport that records requests and acknowledgements. `firstReply` acknowledges the first request before the node does. */
 const recordingTransport = (wire, firstReply) => class extends NodeWebSocket {
   doOpen() {
@@ -93,7 +96,7 @@ const recordingTransport = (wire, firstReply) => class extends NodeWebSocket {
     return super.doOpen();
   }
   write(packets) {
-    for (const { data } of packets) if (/^2\d+\[/.test(data)) wire.requests.push({ at: performance.now(), args: JSON.parse(data.replace(/^\d+/, "")) });
+    for (const { data } of packets) if (REQUEST.test(data)) wire.requests.push({ at: performance.now(), args: JSON.parse(data.replace(REQUEST, "[")) });
     if (firstReply && wire.requests.length === 1) queueMicrotask(() => this.onData(`430${JSON.stringify([firstReply])}`));
     super.write(packets);
   }
@@ -104,8 +107,8 @@ const recordingTransport = (wire, firstReply) => class extends NodeWebSocket {
   }
 };
 
-export async function startFixture({ policy = POLICY, flags = [] } = {}) {
-  const cluster = await startCluster({ policy, flags: ["--groups", "1", ...flags] });
+export async function startFixture({ policy = POLICY, flags = [], ...document } = {}) {
+  const cluster = await startCluster({ ...document, policy, flags: ["--groups", "1", ...flags] });
   after(cluster.stop);
 
   /** Creates an idle client with its own proxy. Both end with the test. */

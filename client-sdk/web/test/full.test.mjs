@@ -9,7 +9,7 @@ import { range, until } from "./fixture.mjs";
 
 const cluster = await Cluster.create({ members: 1 });
 after(() => cluster.stop());
-cluster.command = [binary(), "serve", "--mode", "development", "--groups", "1", ...FLAGS];
+Object.assign(cluster, { mode: "development", command: [binary(), "serve", "--groups", "1", ...FLAGS] });
 await cluster.start();
 
 /** Returns a client whose link has shown that the node keeps the order. It records its attempts and their rejections. */

@@ -6,7 +6,7 @@ import { it } from "node:test";
 import { promisify } from "node:util";
 import { becomes, codesOf, dataOf, fail, follow, gate, memoryStorage, NO_RECOVERY, range, serially, startFixture, unique, until, watch } from "./fixture.mjs";
 
-const { cluster, user, fill, history } = await startFixture({ flags: ["--retention-count", "20"] });
+const { cluster, user, fill, history } = await startFixture({ settings: { retention_count: 20 } });
 
 /** Publishes more events than the node retains. The last one is 39. */
 async function lose(room) {
@@ -89,7 +89,7 @@ serially("a gap", () => {
 
   it("is set in a store whose list lacks events between others, without a reload", async (t) => {
     // In a namespace that is already full, the first events would be dropped too.
-    const { user, history } = await startFixture({ flags: ["--retention-count", "40"] });
+    const { user, history } = await startFixture({ settings: { retention_count: 40 } });
     const [reader, talkative, room] = [await user(t), await user(t), unique()];
     // The node drops the events of the busiest publisher first.
     for (const number of range(0, 80)) await (number < 3 ? reader : talkative).client.publish(room, "n", number);
@@ -125,7 +125,7 @@ serially("a gap", () => {
       await node.kill();
       rmSync(node.dataDir, { recursive: true });
       await run("restore", "--from", "backup", ...node.identity);
-      await node.start();
+      await cluster.start();
       await fill(room, ["restored"]);
     });
     await ada.client.publish(room, "n", "live");
@@ -147,7 +147,7 @@ serially("a gap", () => {
       await node.kill();
       rmSync(node.dataDir, { recursive: true });
       await run("restore", "--from", "later-backup", ...node.identity);
-      await node.start();
+      await cluster.start();
     });
     await ada.client.publish(room, "n", "kept");
     await cluster.api("delete-event", { offset: id });

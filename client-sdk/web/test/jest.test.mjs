@@ -9,7 +9,7 @@ import { RoomcastError } from "@roomcast/client";
 import { startFixture } from "./fixture.mjs";
 import { AUDIENCE } from "./support/cluster.mjs";
 
-const { cluster } = await startFixture({ flags: ["--cors-origins", "http://localhost"] });
+const { cluster } = await startFixture({ settings: { cors_origins: ["http://localhost"] } });
 const fixture = { url: `http://127.0.0.1:${cluster.nodes[0].port}`, secret: cluster.secret, audience: AUDIENCE, token: cluster.token({ sub: "ada" }) };
 
 for (const testEnvironment of ["node", "jsdom"]) {

@@ -6,7 +6,7 @@ import { NodeWebSocket } from "engine.io-client";
 import { Manager, Socket } from "socket.io-client";
 import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, record, startFixture, unique, until } from "./fixture.mjs";
 
-const { cluster, user, fill, history } = await startFixture({ flags: ["--jwt-cookie", "jwt"] });
+const { cluster, user, fill, history } = await startFixture({ settings: { jwt_cookie: "jwt" } });
 
 concurrently("a link", () => {
   it("is replaced if it is half-open, and its publish is applied once", async (t) => {

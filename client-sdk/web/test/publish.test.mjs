@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, startFixture, unique, until, watch } from "./fixture.mjs";
 
-const { cluster, user, history } = await startFixture({ flags: ["--mode", "development", "--publishes-per-identity", "20", "--event-bytes-max", "100000"] });
+const { cluster, user, history } = await startFixture({ mode: "development", flags: ["--publishes-per-identity", "20"], settings: { event_bytes_max: 100_000 } });
 
 /** Starts a request that the node applies, and discards its acknowledgement. */
 async function unacknowledged(ada, start) {

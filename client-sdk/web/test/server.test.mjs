@@ -11,8 +11,8 @@ import { becomes, concurrently, dataOf, failsWith, follow, POLICY, range, serial
 import { AUDIENCE, startCluster } from "./support/cluster.mjs";
 import { startProxy } from "./support/proxy.mjs";
 
-const flags = ["--groups", "1", "--retention-by-namespace", "/brief=1s", "--event-bytes-max", "100000"];
-const cluster = await startCluster({ policy: POLICY, members: 3, flags });
+const settings = { retention_by_namespace: { "/brief": "1s" }, event_bytes_max: 100_000 };
+const cluster = await startCluster({ policy: POLICY, members: 3, flags: ["--groups", "1"], settings });
 after(cluster.stop);
 const urls = cluster.nodes.map(({ api }) => `http://${api}`);
 const signer = new TokenSigner({ secret: `${cluster.secret}\n`, audience: AUDIENCE });
@@ -79,7 +79,7 @@ concurrently("a server client", () => {
   });
 
   it("does not publish again if the node has forgotten the key before the retry", async (t) => {
-    const other = await startCluster({ policy: POLICY, flags: ["--groups", "1", "--key-window", "1s"] });
+    const other = await startCluster({ policy: POLICY, flags: ["--groups", "1"], settings: { key_window: "1s" } });
     t.after(other.stop);
     const direct = open({ url: `http://${other.nodes[0].api}`, token: other.apiToken });
     let requests = 0;
@@ -242,7 +242,7 @@ concurrently("a signer", () => {
   it("signs with a private key", async (t) => {
     const pem = { format: "pem" };
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256", publicKeyEncoding: { type: "spki", ...pem }, privateKeyEncoding: { type: "pkcs8", ...pem } });
-    const other = await startCluster({ policy: POLICY, flags: ["--jwt-key-file", cluster.write("key.pem", publicKey)] });
+    const other = await startCluster({ policy: POLICY, settings: { jwt_key_file: cluster.write("key.pem", publicKey) } });
     t.after(other.stop);
     const getToken = () => new TokenSigner({ privateKey, algorithm: "ES256", audience: AUDIENCE }).user("ada");
     const client = new Client(`http://127.0.0.1:${other.nodes[0].port}`, { getToken });

@@ -5,7 +5,7 @@ import { Client } from "@roomcast/client";
 import { becomes, codesOf, concurrently, dataOf, fail, failsWith, follow, memoryStorage, POLICY, record, serially, startFixture, unique, until, watch } from "./fixture.mjs";
 
 const policy = `${POLICY}["/staff"]\n"open:*" = "join publish history presence sender"\n`;
-const { cluster, user, fill, history, hasMembers } = await startFixture({ policy, flags: ["--jwt-cookie", "jwt"] });
+const { cluster, user, fill, history, hasMembers } = await startFixture({ policy, settings: { jwt_cookie: "jwt" } });
 const ignore = () => {};
 
 /** Creates a client whose first user is signed in. Only that user may read the room `secret`. */

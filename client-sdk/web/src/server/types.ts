@@ -6,7 +6,7 @@ import type { AnyEvents, Deletion, Gap, RoomEvent } from "../types.js";
 export interface ServerOptions {
   /** The API port of a load balancer, or those of several nodes, such as `http://127.0.0.1:4001`. */
   url: string | readonly string[];
-  /** A token of the nodes' `api_token_file`. */
+  /** A token of the cluster's `api_token_file`. */
   token?: string;
   /** The default is `/`. */
   namespace?: string;
@@ -67,7 +67,7 @@ export interface FollowOptions {
 
 /** Has either `secret` or `privateKey`. */
 export interface SignerOptions {
-  /** A line of the nodes' `jwt_secret_file`. */
+  /** A line of the cluster's `jwt_secret_file`. */
   secret?: string;
   /** A PKCS #8 key in PEM form, or an imported key. It needs `algorithm`. */
   privateKey?: string | CryptoKey;
@@ -75,7 +75,7 @@ export interface SignerOptions {
   algorithm?: string;
   /** The `kid` under which the nodes know the public key. */
   keyId?: string;
-  /** The nodes' `jwt_audience`. */
+  /** The cluster's `jwt_audience`. */
   audience: string;
   /** The nodes' `jwt_issuer`. */
   issuer?: string;

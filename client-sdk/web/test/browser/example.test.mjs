@@ -12,7 +12,10 @@ import { openTab, PHONE } from "./tab.mjs";
 
 /** How long a node accepts a token, including the 30 seconds after `exp`. */
 const TOKEN_SECONDS = 8;
-const SHORT_TIMES = "--resume-window 3s --retention 3s --retention-min 3s --ping-interval-ms 1000 --ping-timeout-ms 3000";
+const SHORT_TIMES = {
+  settings: { resume_window: "3s", retention: "3s", retention_min: "3s" },
+  flags: ["--ping-interval-ms", "1000", "--ping-timeout-ms", "3000"],
+};
 const MESSAGES = "article p";
 const RELEASES = ["Version 2 is tagged", "The notes are online", "The archives too"];
 const NOTICES = ".inbox li p";
@@ -30,14 +33,15 @@ const said = [];
 const renewals = {};
 
 /** Starts a cluster behind the proxy, and the example's server. They replace the previous ones. */
-async function deploy({ flags, tokenSeconds, ...size }) {
+async function deploy({ flags = [], settings, tokenSeconds, ...size }) {
   stopServer?.();
   cluster?.stop();
   url = `http://127.0.0.1:${(await claimPorts())[0]}`;
   cluster = await startCluster({
     ...size,
-    policy: readFileSync(`${EXAMPLE}/server/policy.toml`),
-    flags: ["--config", `${EXAMPLE}/server/roomcast.toml`, "--groups", "1", "--cors-origins", url, ...flags],
+    policy: readFileSync(`${EXAMPLE}/server/policy.toml`, "utf8"),
+    settings: { cors_origins: [url], ...settings },
+    flags: ["--groups", "1", ...flags],
   });
   proxy.nodes = [cluster.nodes[0]];
   stopServer = await serveProject(project, url, {
@@ -93,7 +97,7 @@ describe(`the packed package in ${browserName}`, () => {
     proxy = await startProxy([]);
     browser = await (await import(`./${browserName}.mjs`)).launch();
     project = await buildProject(proxy.url);
-    await deploy({ members: 3, gateways: 1, flags: SHORT_TIMES.split(" "), tokenSeconds: TOKEN_SECONDS });
+    await deploy({ members: 3, gateways: 1, ...SHORT_TIMES, tokenSeconds: TOKEN_SECONDS });
   });
 
   after(async () => {
@@ -334,7 +338,7 @@ describe(`the packed package in ${browserName}`, () => {
   step("a closed tab ends its session without waiting for the expiry", async () => {
     await Promise.all(tabs.map((tab) => tab.close()));
     // From here on, sessions and tokens outlast every wait, so that an expiry cannot make a step pass.
-    await deploy({ members: 1, flags: ["--resume-window", "5m"], tokenSeconds: 3600 });
+    await deploy({ members: 1, settings: { resume_window: "5m" }, tokenSeconds: 3600 });
     const members = async (away) => (await cluster.api(`members?namespace=${ACME}&room=chat:general&away=${away}`)).members;
     // On a busy machine, Chromium can end a tab before its `pagehide` handler has run.
     await until(async () => {

@@ -1,5 +1,6 @@
 // Two rooms whose permission comes and goes: a team's room by a claim, and an order's room by the server's join.
 // Each page has a persisted counter for them, which must skip no event across all changes.
+// A withdrawn room pauses the counter, as a change of the policy would. Some programs then rely on the client's own retries.
 // The permission `members` of a user's room tokens also comes and goes.
 import assert from "node:assert/strict";
 import { soon } from "./eventually.mjs";
@@ -34,6 +35,11 @@ export class Access {
   /** The client must find the new claim by itself. */
   grant({ user }) {
     this.#members.add(user);
+  }
+
+  grantAndRenew({ user }) {
+    this.#members.add(user);
+    return this.#post("renew-tokens", { identity: user });
   }
 
   withdraw({ user }) {
@@ -86,9 +92,10 @@ export class Access {
     if (!guarded.rooms.length) return;
     const lacksTeam = guarded.rooms.includes(this.team) && !this.#members.has(user);
     const isPermitted = !lacksTeam && (!guarded.rooms.includes(this.order) || this.#assigned.has(page.id));
-    if (isPermitted && guarded.hasFailed) guarded.setRooms(guarded.rooms);
+    const awaitsResume = isPermitted && guarded.awaitsResume();
+    if (isPermitted && guarded.hasFailed && !awaitsResume) guarded.setRooms(guarded.rooms);
     // The client may have connected with a token from before the change.
-    if (lacksTeam && !guarded.hasFailed) await this.#post("renew-tokens", { identity: user });
+    if (awaitsResume || (lacksTeam && !guarded.hasFailed)) await this.#post("renew-tokens", { identity: user });
     soon(isPermitted !== guarded.hasFailed, `the guarded counter of ${name} ${isPermitted ? "has failed" : "runs without its permission"}`);
   }
 }

@@ -67,6 +67,7 @@ const anyStep = weighted(
   [4, guard],
   [3, step("grant", { batch })],
   [3, step("withdraw", { batch, isAway: oneIn(3) })],
+  [3, step("blip", { batch, ms: pick(0, 300, 1500, 1500) })],
   [3, step("changeGrants", { batch })],
   [3, step("assign", { batch })],
   [5, step("remove", { rooms: pick([ORDER], [TEAM], [TEAM, ORDER], [TEAM, ORDER]), batch, isAway: oneIn(3) })],
@@ -93,6 +94,7 @@ const program = fc.record({
   rooms: fc.shuffledSubarray(ROOMS, { minLength: 4, maxLength: 4 }),
   steps: fc.tuple(step("backend", { batch }), step("subscribe", subscription), guard, fc.array(anyStep, { minLength: 8, maxLength: 36, size: "max" }))
     .map((parts) => parts.flat()),
+  awaitsResumes: pick(true, true, false),
 });
 
 export function generate(seed, number) {

@@ -28,11 +28,11 @@ function amidEvents(run, tab, { batch, isAway }, change) {
   return isAway ? offline(tab, work) : work();
 }
 
-/** The application subscribes again after it has gained a permission. */
+/** The application subscribes again after it has gained a permission, unless it relies on the client for that. */
 async function permit(tab, change) {
   await change();
   const { guarded, isClosed } = tab.page;
-  if (guarded.hasFailed && !isClosed) guarded.setRooms(guarded.rooms);
+  if (guarded.hasFailed && !guarded.awaitsResume() && !isClosed) guarded.setRooms(guarded.rooms);
 }
 
 const openFeed = (run, { page }, step) => page.open({ ...step, last: step.rooms.every(hasHistory) ? step.last : 0 });
@@ -46,6 +46,12 @@ const STEPS = {
   guard: (run, { page }, { rooms }) => page.guarded.setRooms(rooms),
   grant: (run, tab, step) => amidEvents(run, tab, step, () => permit(tab, () => run.access.grant(tab.page))),
   withdraw: (run, tab, step) => amidEvents(run, tab, step, () => run.access.withdraw(tab.page)),
+  /** A permission is missing for a moment, as after a mistake in the policy. */
+  async blip(run, tab, step) {
+    await STEPS.withdraw(run, tab, step);
+    await sleep(step.ms);
+    await amidEvents(run, tab, step, () => permit(tab, () => run.access.grantAndRenew(tab.page)));
+  },
   changeGrants: (run, tab, step) => amidEvents(run, tab, step, () => run.access.changeGrants(tab.page)),
   assign: (run, tab, step) => amidEvents(run, tab, step, () => permit(tab, () => run.access.assign(tab.page))),
   remove: (run, tab, step) => amidEvents(run, tab, step, () => run.access.remove(tab.page, step.rooms)),
@@ -236,9 +242,11 @@ class Run {
 
   async #checkSession(page) {
     const { sockets: [socket] } = await this.get("sockets", { room: page.id });
-    const subscribed = [...page.counter.tracks.keys(), ...page.guarded.tracks.keys(), ...page.readers.flatMap(({ rooms }) => rooms)];
-    const wanted = new Set([page.id, `joined:${this.id}`, `user:${page.user}`, this.moderation.room, ...this.access.roomsOf(page), ...subscribed]);
-    soonEqual(socket?.rooms.toSorted(), [...wanted].sort(), `the rooms of ${page.name}`);
+    const subscribed = [...page.counter.tracks.keys(), ...(page.guarded.hasFailed ? [] : page.guarded.rooms), ...page.readers.flatMap(({ rooms }) => rooms)];
+    const wanted = new Set([page.id, `joined:${this.id}`, this.moderation.room, ...this.access.roomsOf(page), ...subscribed]);
+    // A paused subscription may still be in its other rooms.
+    const isOptional = (room) => page.guarded.isPaused && page.guarded.rooms.includes(room) && !wanted.has(room);
+    soonEqual(socket?.rooms.filter((room) => !isOptional(room)).sort(), [...wanted].sort(), `the rooms of ${page.name}`);
 
     // The API does not show a status. That of an abandoned session is unknown.
     const owner = (id) => this.tabs.find((tab) => tab.page.id === id)?.page;

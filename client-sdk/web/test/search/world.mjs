@@ -22,11 +22,10 @@ const policy = `"plain:*" = "join ${PERMISSIONS}"
 "team:{teams}" = "join ${PERMISSIONS}"
 "order:*" = "history sender"
 `;
-const flags = ["--retention-by-namespace", "/org-long*=10m,/org-brief*=2s", "--retention-count", `${RETENTION_COUNT}`,
-  "--resume-window", "3s"];
+const settings = { retention_by_namespace: { "/org-long*": "10m", "/org-brief*": "2s" }, retention_count: RETENTION_COUNT, resume_window: "3s" };
 
 export async function startWorld() {
-  const cluster = await startCluster({ policy, flags, members: 3, gateways: 1, isReference: true });
+  const cluster = await startCluster({ policy, settings, members: 3, gateways: 1, isReference: true });
   const counters = {};
   const count = (name, amount = 1) => (counters[name] = (counters[name] ?? 0) + amount);
   let nextKill = 0;

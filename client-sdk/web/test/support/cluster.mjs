@@ -2,7 +2,6 @@
 import { createHmac, randomBytes, randomUUID } from "node:crypto";
 import http from "node:http";
 import https from "node:https";
-import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { binary, Cluster } from "../../../../cluster-tests/launchers/launcher.mjs";
@@ -22,21 +21,22 @@ export async function until(condition, ms = 60_000) {
 /** A configuration without TLS, whose tokens are signed with a secret. */
 function writeSimple(cluster, policy, secret) {
   return {
-    flags: ["--policy-file", cluster.write("policy.toml", policy), "--jwt-secret-file", cluster.write("jwt-secret", secret), "--jwt-audience", AUDIENCE,
-      "--api-token-file", join(cluster.dir, "api-tokens")],
-    audience: AUDIENCE,
+    flags: [],
+    settings: { jwt_secret_file: cluster.write("jwt-secret", secret) },
+    policy,
     algorithm: "HS256",
     sign: (text) => createHmac("sha256", secret).update(text).digest(),
   };
 }
 
-/** `flags` apply to all nodes. The gateways are the last items of `nodes`. */
-export async function startCluster({ policy, members = 1, gateways = 0, flags = [], isReference = false }) {
+/** `flags` apply to all nodes. `settings` and `policy` form the document. The gateways are the last items of `nodes`. */
+export async function startCluster({ policy, settings, members = 1, gateways = 0, flags = [], mode = "production", isReference = false }) {
   const cluster = await Cluster.create({ members, gateways }), { nodes } = cluster;
   const [secret, apiToken] = [0, 1].map(() => randomBytes(32).toString("hex"));
   const setup = (isReference ? writeReference : writeSimple)(cluster, policy, secret), { ca } = cluster;
-  cluster.write("api-tokens", `tests publish,read,sockets,operate ${apiToken}\n`);
-  cluster.command = [binary(), "serve", ...setup.flags, ...flags];
+  const tokens = cluster.write("api-tokens", `tests publish,read,sockets,operate ${apiToken}\n`);
+  cluster.settings = { api_token_file: tokens, jwt_audience: AUDIENCE, ...setup.settings, ...settings };
+  Object.assign(cluster, { mode, policy: setup.policy, command: [binary(), "serve", ...setup.flags, ...flags] });
   await cluster.start();
 
   /** Calls the HTTP API, and retries on the next node after a temporary failure. A call without a body is a GET. */
@@ -62,12 +62,14 @@ export async function startCluster({ policy, members = 1, gateways = 0, flags = 
     stop: () => cluster.stop(),
     readLog: () => cluster.log,
     write: (name, text) => cluster.write(name, text),
-    setPolicy: (text) => cluster.write("policy.toml", text),
+    /** Starts the nodes after a restore, which leaves them without a document. */
+    start: () => cluster.start(),
+    apply: (change) => cluster.apply(change),
     publish: (rooms, event, data, fields) => api("publish", { rooms: [rooms].flat(), event, args: [data], key: randomUUID(), ...fields }),
     /** Signs a token that expires after `seconds`. A node accepts it for 30 more seconds, so `seconds` can be negative. */
     token(claims, seconds = 3600) {
       const iat = Math.floor(Date.now() / 1000);
-      const parts = [{ alg: setup.algorithm }, { aud: setup.audience, iat, exp: iat + seconds, ...claims }];
+      const parts = [{ alg: setup.algorithm }, { aud: AUDIENCE, iat, exp: iat + seconds, ...claims }];
       const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
       return `${signed}.${setup.sign(signed).toString("base64url")}`;
     },
