@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use roomcast_platform::edge::TcpStream;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::Node;
+use crate::cluster::{Node, secret};
 use crate::run::Run;
 use crate::world::{pick, random_ms};
 
@@ -23,9 +24,36 @@ pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Longer than any command of the API takes.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+pub(crate) const API_PORT: u16 = 4000;
+
+static OPERATOR_TOKEN: LazyLock<String> = LazyLock::new(|| secret().operator_token());
 
 /// Sends one request on a new connection. Any status but 200 is an error with the body as text.
+/// A request to the API port has the operator token.
 pub(crate) async fn request(
+    (host, port): (IpAddr, u16),
+    path: &str,
+    body: Option<(&str, String)>,
+) -> Result<Bytes, Failure> {
+    match port {
+        API_PORT => request_as(Some(&OPERATOR_TOKEN), (host, port), path, body).await,
+        _ => send(&host.to_string(), None, (host, port), path, body).await,
+    }
+}
+
+/// Names a loopback site. A node in development mode serves no other before a document allows it.
+pub(crate) async fn request_as(
+    token: Option<&str>,
+    address: (IpAddr, u16),
+    path: &str,
+    body: Option<(&str, String)>,
+) -> Result<Bytes, Failure> {
+    send("localhost", token, address, path, body).await
+}
+
+async fn send(
+    site: &str,
+    token: Option<&str>,
     (host, port): (IpAddr, u16),
     path: &str,
     body: Option<(&str, String)>,
@@ -33,9 +61,11 @@ pub(crate) async fn request(
     let stream = TcpStream::connect(format!("{host}:{port}")).await?;
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let request = Request::builder()
-        .uri(path)
-        .header("host", format!("{host}:{port}"));
+    let site = format!("{site}:{port}");
+    let mut request = Request::builder().uri(path).header("host", site);
+    if let Some(token) = token {
+        request = request.header("authorization", format!("Bearer {token}"));
+    }
     let request = match body {
         None => request.body(Full::<Bytes>::default())?,
         Some((kind, body)) => request
@@ -58,7 +88,7 @@ pub(crate) async fn request(
 pub(crate) async fn get(node: &Node, path: &str) -> Result<Value, Failure> {
     let body = timeout(
         COMMAND_TIMEOUT,
-        request((node.host.get(), 4000), path, None),
+        request((node.host.get(), API_PORT), path, None),
     )
     .await??;
     Ok(serde_json::from_slice(&body)?)
@@ -68,7 +98,7 @@ pub(crate) async fn post(node: &Node, path: &str, body: Value) -> Result<Bytes, 
     let body = Some(("application/json", body.to_string()));
     timeout(
         COMMAND_TIMEOUT,
-        request((node.host.get(), 4000), path, body),
+        request((node.host.get(), API_PORT), path, body),
     )
     .await?
 }

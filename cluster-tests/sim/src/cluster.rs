@@ -3,22 +3,19 @@
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use roomcast::config::ConfigErrors;
 use roomcast::{ServeConfig, Server};
 use roomcast_platform::logging::with_causes;
+use roomcast_platform::tls::ClusterSecret;
 use tokio::signal::unix::SignalKind;
 use tokio::sync::RwLock;
 
-use crate::connect_handler;
-use crate::plan::{NEWEST_FEATURE_LEVEL, Retention, Setup};
+use crate::plan::{NEWEST_FEATURE_LEVEL, Setup};
 use crate::world::disk::{Disk, Image, Trap};
 use crate::world::process::{End, Process};
 use crate::world::{self, clock, fail, note};
-use crate::{access, backend};
+use crate::{backend, connect_handler};
 
 /// These addresses are private, like a load balancer's. Otherwise all clients would be one user.
 pub(crate) const CLIENTS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 200));
@@ -26,6 +23,8 @@ pub(crate) const OPERATOR: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 201));
 /// The time after which the supervisor restarts a process that has ended by itself.
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const DISK_RESERVE_BYTES: u64 = 16 << 20;
+/// It encrypts the document. Simulated connections have no TLS.
+pub(crate) const SECRET: &str = "secret-of-the-simulated-cluster-0123456789";
 
 pub(crate) type Flags = Vec<(&'static str, String)>;
 
@@ -56,8 +55,8 @@ pub(crate) struct Node {
     pub(crate) last_end: RefCell<Option<End>>,
     process: RefCell<Option<Rc<Process>>>,
     start_at: Cell<Duration>,
-    /// The configuration, which a running process reads again on SIGHUP.
-    flags: Arc<Mutex<Flags>>,
+    /// The configuration of the last start.
+    flags: RefCell<Flags>,
 }
 
 #[derive(Clone)]
@@ -76,8 +75,6 @@ pub(crate) struct Cluster {
     /// The addresses that nodes have left.
     pub(crate) vacant_hosts: RefCell<Vec<IpAddr>>,
     pub(crate) feature_level: Cell<u64>,
-    /// The replicated settings that the operator has changed.
-    pub(crate) settings: RefCell<Flags>,
     pub(crate) rules: Cell<backend::Rules>,
     /// When the members were last restored.
     pub(crate) restored_at: Cell<Option<Duration>>,
@@ -178,7 +175,6 @@ impl Cluster {
             founders: RefCell::default(),
             vacant_hosts: RefCell::default(),
             feature_level: Cell::new(setup.feature_level),
-            settings: RefCell::default(),
             rules: Cell::default(),
             restored_at: Cell::default(),
             faults: RwLock::default(),
@@ -241,7 +237,7 @@ impl Cluster {
             last_end: RefCell::default(),
             process: RefCell::default(),
             start_at: Cell::default(),
-            flags: Arc::default(),
+            flags: RefCell::default(),
         });
         self.nodes.borrow_mut().push(Rc::clone(&node));
         node
@@ -302,18 +298,15 @@ impl Cluster {
         }
         let place = (node.name.clone(), node.host.get());
         let has_handler = connect_handler::is_used(self.setup);
-        let main = Box::pin(serve(Arc::clone(&node.flags), has_handler));
+        let main = Box::pin(serve(node.flags.borrow().clone(), has_handler));
         let process = Process::start(place, node.disk(), node.feature_level.get(), main);
         node.process.replace(Some(process));
     }
 
     /// Brings a node's configuration up to date.
-    pub(crate) fn write_config(&self, node: &Node) {
+    fn write_config(&self, node: &Node) {
         let mut flags = self.identity_flags(node);
-        flags.extend(self.settings.borrow().iter().cloned());
-        flags.extend(fixed_flags(self.setup, self.rules.get()));
-        // A node requires it, although simulated connections have no TLS.
-        flags.push(("secret", "01234567".repeat(4)));
+        flags.extend(fixed_flags(self.setup));
         if node.feature_level.get() < NEWEST_FEATURE_LEVEL {
             flags.push(("feature-level-max", node.feature_level.get().to_string()));
         }
@@ -327,16 +320,23 @@ impl Cluster {
                 ),
             ]);
         }
-        *node.flags.lock() = flags;
+        node.flags.replace(flags);
     }
 
     /// Whether a node's configuration has the address of another member that has joined.
     pub(crate) fn knows_a_member(&self, node: &Node) -> bool {
-        let flags = node.flags.lock();
+        let flags = node.flags.borrow();
         let is_listed = |address: &str| flags.iter().any(|(_, value)| value.contains(address));
         let mut others = self.members();
         others.retain(|member| member.name != node.name && member.is_settled.get());
         others.iter().any(|it| is_listed(&it.peer_address()))
+    }
+
+    /// Whether a member's configuration names no other node. In development mode, such a node
+    /// creates its cluster, and applies an empty document if it has none.
+    pub(crate) fn has_lone_member(&self) -> bool {
+        let members = self.members();
+        members.len() == 1 || members.iter().any(|it| it.knows_no_peers.get())
     }
 
     /// The flags that say which node this is, and where the others are.
@@ -379,73 +379,31 @@ impl Cluster {
     }
 }
 
-const ROOM_RULES: &str = "/n*#*=last:2";
-/// The events of a flood expire, or the state would stay full for the rest of the run.
-const LOAD_RETENTION: &str = "/flood*=10s/10s,/quiet*=3s/1s";
+pub(crate) fn secret() -> ClusterSecret {
+    SECRET.parse().expect("the secret is valid")
+}
 
-fn fixed_flags(setup: &Setup, rules: backend::Rules) -> Flags {
-    let (retention, retention_min, resume_window) = match setup.retention {
-        Retention::Everything => ("1h", "1h", "1h"),
-        Retention::Unacknowledged => ("1h", "1s", "1h"),
-        Retention::Short => ("3s", "1s", "6s"),
-    };
+fn fixed_flags(setup: &Setup) -> Flags {
     let outbox_frames = setup.outbox_frames.to_string();
     let write_interval = format!("{}ms", setup.write_interval_ms);
     let flags = [
         ("mode", "development"),
         ("client-addr", "0.0.0.0:3000"),
         ("api-addr", "0.0.0.0:4000"),
-        // Requests name the simulated hosts, which are not loopback.
-        ("cors-origins", "*"),
-        ("retention", retention),
-        ("retention-min", retention_min),
-        ("resume-window", resume_window),
-        ("key-window", "1h"),
+        ("secret", SECRET),
         ("ping-interval-ms", "1500"),
         ("ping-timeout-ms", "10000"),
         ("http-idle-timeout", "20s"),
         ("test-outbox-frames", &outbox_frames),
         ("write-interval", &write_interval),
     ];
-    let mut flags: Flags = flags.map(|(name, value)| (name, value.to_owned())).into();
-    if setup.has_access {
-        flags.extend(access::flags());
-    }
-    if connect_handler::is_used(setup) {
-        // An embedded namespace closes the others.
-        flags.push(("backend-policies", "/*=builtin".to_owned()));
-    }
-    if setup.has_size_limit {
-        flags.push(("retention-count", backend::RETENTION_COUNT.to_string()));
-    }
-    let (mut by_room, mut by_namespace) = (Vec::new(), Vec::new());
-    // These rules make events leave retention out of order.
-    if setup.retention == Retention::Short {
-        by_room.push(ROOM_RULES.to_owned());
-    }
-    if setup.scarcity.is_some() {
-        by_namespace.push(LOAD_RETENTION.to_owned());
-    }
-    if setup.has_backend {
-        by_room.extend(rules.texts());
-        by_namespace.push(backend::namespace_retention());
-    }
-    for (name, rules) in [
-        ("retention-by-room", by_room),
-        ("retention-by-namespace", by_namespace),
-    ] {
-        flags.extend((!rules.is_empty()).then(|| (name, rules.join(","))));
-    }
-    flags
+    flags.map(|(name, value)| (name, value.to_owned())).into()
 }
 
 /// What `roomcast serve` does.
-async fn serve(flags: Arc<Mutex<Flags>>, has_handler: bool) -> End {
-    let load = move || -> Result<ServeConfig, ConfigErrors> {
-        ServeConfig::from_settings(flags.lock().clone())
-    };
-    let server = match load() {
-        Ok(config) => Server::builder(config).without_log().reload(load),
+async fn serve(flags: Flags, has_handler: bool) -> End {
+    let server = match ServeConfig::from_settings(flags) {
+        Ok(config) => Server::builder(config).without_log(),
         Err(errors) => return End::Refused(errors.to_string()),
     };
     let server = match has_handler {

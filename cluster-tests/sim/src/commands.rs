@@ -8,6 +8,8 @@ use crate::plan::{self, Plan};
 use crate::report::{self, Totals};
 use crate::{RunArgs, migration, planted, runner};
 
+type Generator = fn(u64) -> Plan;
+
 /// The seeds of `check`.
 const FIXED_SEEDS: Range<u64> = 0..100;
 /// The first of the fixed seeds also run a second time, and must have the same traces.
@@ -31,6 +33,13 @@ const OVERLOAD_BUGS: [&str; 3] = [
     "replay-reads-whole-batches",
     "leader-ignores-slow-disk",
 ];
+/// Bugs that it finds as quickly if every seed edits the document.
+const DOCUMENT_BUGS: [&str; 4] = [
+    "apply-does-not-wait",
+    "apply-ignores-version",
+    "lower-limit-not-held",
+    "stale-document-admits",
+];
 
 fn read_plan(path: &Path) -> Result<Plan, Failure> {
     let read = || -> Result<Plan, Failure> { Ok(serde_json::from_slice(&std::fs::read(path)?)?) };
@@ -47,6 +56,8 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
         plan::generate_damaged
     } else if args.migration {
         plan::generate_migration
+    } else if args.edits {
+        plan::generate_edited
     } else {
         plan::generate
     };
@@ -69,6 +80,7 @@ pub(crate) fn run(args: &RunArgs) -> Result<bool, Failure> {
     options.extend(args.scarce.then_some(" SCARCE=1"));
     options.extend(args.damage.then_some(" DAMAGE=1"));
     options.extend(args.migration.then_some(" MIGRATION=1"));
+    options.extend(args.edits.then_some(" EDITS=1"));
     let Some(count) = args.seeds else {
         let (plan, outcome) = (plan_of(first), runner::run(&plan_of(first)));
         let (passed, trace) = (outcome.violation.is_none(), outcome.trace.clone());
@@ -128,7 +140,7 @@ pub(crate) fn planted(bugs: &[String], seeds: u64) -> bool {
         == 0
 }
 
-fn is_found(bug: &str, seeds: u64, generate: fn(u64) -> Plan) -> bool {
+fn is_found(bug: &str, seeds: u64, generate: Generator) -> bool {
     let plans = (0..seeds).map(|seed| Plan {
         planted: Some(bug.to_owned()),
         ..generate(seed)
@@ -199,17 +211,16 @@ pub(crate) fn check(scenarios: &Path) -> Result<bool, Failure> {
         record(probe, totals.has_reached(probe));
     }
     record("equal traces in two processes", is_deterministic());
-    for bug in QUICK_BUGS {
-        record(
-            &format!("planted {bug}"),
-            is_found(bug, FIXED_SEEDS.end, plan::generate),
-        );
-    }
-    for bug in OVERLOAD_BUGS {
-        record(
-            &format!("planted {bug}"),
-            is_found(bug, FIXED_SEEDS.end, plan::generate_scarce),
-        );
+    let searches: [(&[&str], Generator); 3] = [
+        (&QUICK_BUGS, plan::generate),
+        (&OVERLOAD_BUGS, plan::generate_scarce),
+        (&DOCUMENT_BUGS, plan::generate_edited),
+    ];
+    for (bugs, generate) in searches {
+        for bug in bugs {
+            let is_found = is_found(bug, FIXED_SEEDS.end, generate);
+            record(&format!("planted {bug}"), is_found);
+        }
     }
     let failed = results.iter().filter(|passed| !**passed).count();
     println!("sim: {} passed, {failed} failed", results.len() - failed);

@@ -10,6 +10,7 @@
 //! - `connect_handler`: an embedded connect handler, and the check of its recovered sessions.
 //! - `customer`: the traffic of a namespace that is fenced, and its checks.
 //! - `damage`: damages stored data, and checks its repair.
+//! - `document`: creates the cluster, applies and edits its document, and checks the effects.
 //! - `faults`: injects faults.
 //! - `load`: offers more work than the cluster has resources for.
 //! - `migration`: starts a cluster on the data of a release, and crashes it at each step.
@@ -34,6 +35,7 @@ mod commands;
 mod connect_handler;
 mod customer;
 mod damage;
+mod document;
 mod faults;
 mod load;
 mod migration;
@@ -103,6 +105,9 @@ struct RunArgs {
     /// Start every cluster on the data of a release
     #[arg(long, conflicts_with_all = ["plan", "scarce", "damage"])]
     migration: bool,
+    /// Give every seed edits of the document
+    #[arg(long, conflicts_with_all = ["plan", "scarce", "damage", "migration"])]
+    edits: bool,
     /// List all failing seeds instead of explaining the first one
     #[arg(long)]
     keep_going: bool,

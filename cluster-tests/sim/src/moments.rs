@@ -1,7 +1,8 @@
 //! Waits for the moments at which steps are aimed.
 //!
 //! A fault at a random time rarely hits a window of a few milliseconds. Some seeds therefore
-//! provoke a vote, a detach or a snapshot install, and let crashes or delays follow it closely.
+//! provoke a vote, a detach, a snapshot install or the commit of a document, and let crashes or
+//! delays follow it closely.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,6 +24,7 @@ fn probes(moment: Moment) -> (&'static str, &'static str) {
             "received snapshot stored",
             "step directly after a snapshot install",
         ),
+        Moment::Commit => ("commit of a document sent", "step directly after a commit"),
     }
 }
 

@@ -33,6 +33,11 @@ pub(crate) const BUGS: &[&str] = &[
     "late-attempt-accepted",
     "removal-not-replayed",
     "served-without-snapshot",
+    // Faults of the document.
+    "apply-does-not-wait",
+    "apply-ignores-version",
+    "lower-limit-not-held",
+    "stale-document-admits",
     // Faults that need scarce resources.
     "state-ignores-memory-limit",
     "replay-reads-whole-batches",

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::clients::Clients;
 use crate::cluster::{CLIENTS, Cluster, Node, OPERATOR};
+use crate::document::{self, Documents};
 use crate::operator::Operator;
 use crate::outcome::Outcome;
 use crate::plan::{Action, Pace, Plan, Step, Who};
@@ -33,6 +34,7 @@ pub(crate) struct Run {
     pub(crate) new_cell: RefCell<Option<Rc<Cluster>>>,
     pub(crate) clients: Clients,
     pub(crate) operator: Operator,
+    pub(crate) documents: Documents,
     /// Whether all steps are over, and all nodes were ready after them.
     pub(crate) is_calm: Cell<bool>,
     /// Whether a run with scarce resources has had nothing but load so far.
@@ -84,6 +86,7 @@ fn simulate(plan: &'static Plan) {
         new_cell: RefCell::default(),
         clients: Clients::default(),
         operator: Operator::default(),
+        documents: Documents::new(),
         is_calm: Cell::new(false),
         has_only_load: Cell::new(false),
         outpaced: RefCell::default(),
@@ -119,8 +122,13 @@ fn simulate(plan: &'static Plan) {
 async fn perform(run: &'static Run, steps: &[Step]) {
     tokio::task::spawn_local(checks::monitor::watch(run));
     if run.cluster.setup.release.is_some() {
-        migration::check(run).await;
+        tokio::select! {
+            biased;
+            () = migration::check(run) => {}
+            () = document::keep_applying(run) => {}
+        }
     }
+    document::begin(run).await;
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
     }
@@ -132,6 +140,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     run.clients.start.notify_one();
     let backend = tokio::task::spawn_local(crate::backend::work(run));
     let access = tokio::task::spawn_local(crate::access::work(run));
+    let visitors = tokio::task::spawn_local(document::visitors::work(run));
     tokio::task::spawn_local(crate::connect_handler::work(run));
     join_all(steps.iter().map(|step| async move {
         sleep(Duration::from_millis(step.at_ms)).await;
@@ -152,6 +161,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
             Action::Pace(Pace::Idle) => run.clients.idle(Duration::from_millis(step.for_ms)).await,
             Action::Damage(damage) => crate::damage::inject(run, damage, step).await,
             Action::Fence(fence) => crate::operator::fences::perform(run, fence, step).await,
+            Action::Edit(edit) => document::edits::perform(run, edit, step).await,
             Action::Fault(fault) => faults::inject(run, fault, step).await,
             Action::Operation(operation) => crate::operator::perform(run, operation, step).await,
         }
@@ -159,7 +169,7 @@ async fn perform(run: &'static Run, steps: &[Step]) {
     }))
     .await;
     note("all faults have ended");
-    checks::end::check(run, backend, access).await;
+    checks::end::check(run, backend, access, visitors).await;
 }
 
 impl Run {

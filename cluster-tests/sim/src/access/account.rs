@@ -17,7 +17,11 @@ const EXPIRES_AT: u64 = 1_800_500_000;
 
 /// Returns a token for a client of another namespace. It is never revoked.
 pub(crate) fn plain_token(identity: &str) -> String {
-    jwt::sign(&json!({ "sub": identity, "iat": ISSUED_FROM, "exp": EXPIRES_AT }))
+    jwt::sign(&plain_claims(identity))
+}
+
+pub(crate) fn plain_claims(identity: &str) -> Value {
+    json!({ "sub": identity, "aud": jwt::AUDIENCE, "iat": ISSUED_FROM, "exp": EXPIRES_AT })
 }
 
 pub(super) struct Account<'a> {

@@ -20,13 +20,14 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use self::account::Account;
-pub(crate) use self::account::plain_token;
+pub(crate) use self::account::{plain_claims, plain_token};
 use crate::api;
 use crate::clients::Phase;
-use crate::cluster::Flags;
 use crate::run::Run;
 use crate::world::{fail, pick, random_ms, reached};
 
+/// The users' part of the document.
+pub(crate) const POLICY: &str = include_str!("policy.toml");
 const NAMESPACE: &str = "/guarded";
 const EVENT: &str = "number";
 /// Every user may stay in this room.
@@ -51,19 +52,6 @@ struct Access {
     begun: Cell<usize>,
     /// Whether the last event has been published. Its room is [`LOBBY`].
     has_finished: Cell<bool>,
-}
-
-/// The flags that make the nodes verify tokens and apply the policy.
-pub(crate) fn flags() -> Flags {
-    let path = |name| format!("{}/src/access/{name}", env!("CARGO_MANIFEST_DIR"));
-    vec![
-        ("jwt-secret-file", path("secret")),
-        (
-            "jwt-audience",
-            roomcast_cluster_tests::jwt::AUDIENCE.to_owned(),
-        ),
-        ("policy-file", path("policy.toml")),
-    ]
 }
 
 /// Works until the steps are over and the users have all events, or until a restore.

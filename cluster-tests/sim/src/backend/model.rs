@@ -37,13 +37,13 @@ pub(super) const ROOMS: [Room; 7] = [
     Room { name: "status", seconds: None, last: Some(1) },
 ];
 
-/// The backend's part of `retention-by-namespace`.
+/// The backend's part of `retention_by_namespace`.
 pub(crate) fn namespace_retention() -> String {
     let seconds = RETENTION_MIN.as_secs();
     format!("{NAMESPACE}={}s/{seconds}s", 2 * seconds)
 }
 
-/// The backend's parts of `retention-by-room`.
+/// The backend's parts of `retention_by_room`.
 pub(super) fn room_rules() -> impl Iterator<Item = String> {
     ROOMS.into_iter().filter_map(|room| {
         let rule = match (room.seconds, room.last) {

@@ -26,6 +26,7 @@ pub(crate) async fn check(
     run: &'static Run,
     backend: JoinHandle<Option<Backend>>,
     access: JoinHandle<()>,
+    visitors: JoinHandle<()>,
 ) {
     run.clients.phase.set(Phase::Finishing);
     if run.cluster.setup.scarcity.is_some() && has_lagged(run).await {
@@ -73,8 +74,8 @@ pub(crate) async fn check(
     };
     run.until("liveness", has_finished).await;
     let backend = backend.await.expect("the backend does not panic");
+    crate::document::finish(run, visitors).await;
     if let Some(backend) = &backend {
-        backend.correct_rules().await;
         backend.check_rooms().await;
     }
     run.clients.phase.set(Phase::Leaving);

@@ -5,6 +5,7 @@ use crate::world::process::{self, Process};
 
 pub(crate) fn check(process: &Process, line: &str) {
     let name = &process.name;
+    crate::document::check_no_secret(name, line.as_bytes());
     let is_damaged = process.disk.as_ref().is_some_and(|it| it.was_damaged.get());
     let has_cause = is_damaged || process.had_disk_error.get();
     if !has_cause && (line.contains("log is damaged") || line.contains("snapshot is damaged")) {

@@ -11,7 +11,7 @@ use crate::run::Run;
 use crate::world::{clock, fail, reached};
 
 /// The longest lease in any plan, and a margin.
-const LEASE_MAX: Duration = Duration::from_secs(7);
+pub(crate) const LEASE_MAX: Duration = Duration::from_secs(7);
 
 /// Watches a node for the duration of its isolation. Its side of the partition has `side` members.
 pub(crate) async fn watch_isolated(run: &Run, node: &Node, side: usize, time: Duration) {

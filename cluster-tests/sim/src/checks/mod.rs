@@ -1,4 +1,5 @@
-//! The checks that look at nodes. `clients` checks what clients receive.
+//! The checks that look at nodes. `clients` checks what clients receive, and `document` checks what
+//! the document promises.
 //!
 //! - `durability`: no response promises more than the disk has.
 //! - `end`: what must hold after all faults have ended.

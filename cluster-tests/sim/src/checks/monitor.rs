@@ -39,7 +39,7 @@ pub(crate) async fn watch(run: &Run) {
             monitor.era = run.clients.era.get();
             monitor.hashes.clear();
         }
-        let nodes = run.cluster.nodes();
+        let (nodes, in_effect) = (run.cluster.nodes(), run.documents.in_effect());
         let statuses = join_all(
             nodes
                 .iter()
@@ -52,6 +52,9 @@ pub(crate) async fn watch(run: &Run) {
                 .iter()
                 .filter(|_| is_same_era)
                 .for_each(|status| monitor.compare(node, status));
+            if let Some(status) = status.as_ref().filter(|_| in_effect > 0) {
+                crate::document::check_status(run, node, in_effect, status);
+            }
             if is_unwell(node, status.as_ref()) && node.is_member() && node.is_settled.get() {
                 monitor
                     .unwell_since

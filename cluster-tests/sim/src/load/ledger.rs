@@ -158,7 +158,7 @@ pub(super) async fn request(run: &Run, path: &str, body: Option<String>) -> Valu
     let exchange = async {
         let host = run.cluster.balance().ok_or("no node is running")?;
         let body = body.map(|body| ("application/json", body));
-        timeout(WAIT_MAX, api::request((host, 4000), path, body)).await?
+        timeout(WAIT_MAX, api::request((host, api::API_PORT), path, body)).await?
     };
     let text = exchange
         .await

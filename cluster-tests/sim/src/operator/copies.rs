@@ -26,7 +26,7 @@ pub(super) async fn move_all(run: &Run) -> Option<()> {
     put_back(run, copies, false).await;
     let everything = vec![u64::MAX; run.cluster.setup.groups as usize];
     continue_books(run, &everything, None);
-    start(run, holds).await;
+    start_copies(run, holds).await;
     Some(())
 }
 
@@ -34,12 +34,13 @@ pub(super) async fn roll_back(run: &Run, step: &Step) -> Option<()> {
     let (holds, copies) = take(run).await?;
     let acknowledged = run.clients.newest_acknowledged();
     let last_entries = last_entries(run, &copies).await;
-    start(run, holds).await;
+    drop(holds);
+    until_ready(run).await;
     sleep(Duration::from_millis(step.for_ms)).await;
     let holds = stop_all(run, &run.cluster.members()).await;
     put_back(run, copies, one_in(2)).await;
     continue_books(run, &last_entries, Some(&acknowledged));
-    start(run, holds).await;
+    start_copies(run, holds).await;
     Some(())
 }
 
@@ -112,8 +113,13 @@ pub(super) async fn mark(disk: &Disk) -> Result<(), String> {
         .map_err(|error| error.to_string())
 }
 
-async fn start(run: &Run, holds: Vec<Hold>) {
+async fn start_copies(run: &Run, holds: Vec<Hold>) {
     drop(holds);
+    crate::document::apply_again(run).await;
+    until_ready(run).await;
+}
+
+async fn until_ready(run: &Run) {
     for member in run.cluster.members() {
         run.until_ready(&member).await;
     }

@@ -301,8 +301,7 @@ pub(super) async fn bootstrap_twice(run: &Run) -> Option<()> {
     founder.is_hidden.set(true);
     founder.disk.replace(Some(Disk::new()));
     holds.retain(|(node, _)| !Rc::ptr_eq(node, &founder));
-    run.until("liveness", async || api::ready(&founder).await)
-        .await;
+    crate::document::apply_until_ready(run, std::slice::from_ref(&founder), true).await;
     note("the operator starts the other members");
     holds.retain(|(node, _)| !node.is_member());
     let has_yielded = async || match api::ready(&founder).await {

@@ -167,6 +167,7 @@ impl Procedure {
         run.new_cell.replace(Some(Rc::clone(&new)));
         customer.new_member.replace(Some(Rc::clone(&member)));
         note(format!("the operator starts {} as a new cell", member.name));
+        crate::document::apply_until_ready(run, &new.members(), false).await;
         run.until_ready(&member).await;
         let ticket = json!({ "ticket": self.until_settled(&new, "arriving").await["ticket"] });
         let mut released = self.change(old, "release-split", &ticket).await;

@@ -8,7 +8,7 @@
 //! - `fences`: closing, purging and moving namespaces.
 //! - `members`: adding, removing and moving nodes.
 //! - `restore`: backup, restore and recovery.
-//! - `routine`: restarts, gateways, settings and upgrades.
+//! - `routine`: restarts, gateways and upgrades.
 //!
 //! Operators keep these rules, so the simulation does not cover what happens without them:
 //!
@@ -54,7 +54,7 @@ const PATIENCE: Duration = Duration::from_secs(15);
 #[derive(Default)]
 pub(crate) struct Operator {
     /// Operations on the whole cluster hold the write lock, and all others a read lock.
-    cluster: RwLock<()>,
+    pub(crate) cluster: RwLock<()>,
     /// Held while a disk is lost or damaged. The cluster need not survive the loss of a second one.
     pub(crate) lost_disk: Mutex<()>,
     /// Held during a split. True if a request of an earlier split may still take effect.
@@ -104,7 +104,7 @@ pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
         Operation::Drain => routine::drain(run, step).await,
         Operation::TransferLeader => routine::transfer_leader(run).await,
         Operation::Snapshot => routine::snapshot(run, step).await,
-        Operation::ChangeSettings => routine::change_settings(run, step).await,
+        Operation::ChangeSettings => crate::document::edits::change_settings(run, step).await,
         Operation::Upgrade => routine::upgrade(run).await,
         BackUpAndRestore => restore::back_up_and_restore(run, step).await,
         RollBackAllDisks => copies::roll_back(run, step).await,

@@ -13,6 +13,7 @@ use super::members::restart_stranded;
 use super::{Claim, stop};
 use crate::api::{self, Failure};
 use crate::cluster::{Flags, Hold, Node};
+use crate::document;
 use crate::plan::Step;
 use crate::run::Run;
 use crate::world::disk::Disk;
@@ -32,6 +33,7 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
         if node.is_hidden.get() {
             return Err("the backup is from the younger of two clusters".to_owned());
         }
+        document::check_no_secret("a backup", &backup);
         std::fs::write(&file, backup).expect("a writable file");
         // `roomcast backup` verifies the file as it arrives.
         let flags = vec![
@@ -142,6 +144,7 @@ async fn restore_all(
     run.clients.restored(&last_entries(&output), applied);
     drop(holds);
     restart_stranded(run).await;
+    document::apply_again(run).await;
     for node in cluster.nodes() {
         // A gateway of the old cluster is ready until its lease ends.
         let has_joined = async || match api::status(&node).await {

@@ -77,22 +77,6 @@ pub(super) async fn snapshot(run: &Run, step: &Step) -> Option<()> {
     nodes.first().map(drop)
 }
 
-/// Changes the configuration of some nodes. The others get it when they restart.
-pub(super) async fn change_settings(run: &Run, step: &Step) -> Option<()> {
-    let (lease, rooms) = (format!("{}s", random(3..7)), random(10..1_000).to_string());
-    note(format!("the operator sets the lease to {lease}"));
-    run.cluster.rules.set(run.cluster.rules.get().edited());
-    run.cluster
-        .settings
-        .replace(vec![("lease", lease), ("rooms-per-socket-max", rooms)]);
-    let nodes = run.choose(step.who, run.cluster.nodes()).await;
-    for node in &nodes {
-        run.cluster.write_config(node);
-        node.signal(SignalKind::hangup());
-    }
-    nodes.first().map(drop)
-}
-
 /// Upgrades one node at a time, while other operators work on other nodes.
 pub(super) async fn upgrade(run: &Run) -> Option<()> {
     let level = run.cluster.feature_level.replace(NEWEST_FEATURE_LEVEL);

@@ -6,20 +6,32 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use super::{
-    Action, Damage, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL, Operation,
-    Pace, Plan, Retention, Setup, Step, Who,
+    Action, Damage, Edit, Fault, Fence, Moment, NEWEST_FEATURE_LEVEL, OLDEST_FEATURE_LEVEL,
+    Operation, Pace, Plan, Retention, Setup, Step, Who,
 };
 
 /// Every fourth seed has scarce resources. An eighth has fences, and an eighth has damaged files.
-/// A third of those has fences too. An eighth starts on the data of a release.
+/// A third of those has fences too. An eighth starts on the data of a release. An eighth edits the
+/// document, and so does a fifth of the other seeds with ample resources.
 pub(crate) fn generate(seed: u64) -> Plan {
-    match seed % 8 {
-        3 | 7 => generate_scarce(seed),
+    let plan = match seed % 8 {
+        1 => return generate_edited(seed),
+        3 | 7 => return generate_scarce(seed),
         4 => generate_migration(seed),
         5 => add_fences(generate_ordinary(seed)),
         6 => generate_damaged(seed),
         _ => generate_ordinary(seed),
+    };
+    match StdRng::seed_from_u64(seed ^ 0x646f_6373).random_ratio(1, 5) {
+        true => add_edits(plan),
+        false => plan,
     }
+}
+
+pub(crate) fn generate_edited(seed: u64) -> Plan {
+    let mut plan = generate_ordinary(seed);
+    plan.setup.has_access = true;
+    add_edits(plan)
 }
 
 pub(crate) fn generate_scarce(seed: u64) -> Plan {
@@ -170,6 +182,47 @@ fn add_fences(mut plan: Plan) -> Plan {
     plan
 }
 
+/// Adds edits that overlap with other steps. Some get a fault of their own: one that hits the
+/// committing member, or one that silences a node for longer than its lease.
+fn add_edits(mut plan: Plan) -> Plan {
+    use Fault::{ClockJump, HungDisk, Kill, OneWayPartition, Partition, Pause, PowerLoss};
+    let rng = &mut StdRng::seed_from_u64(plan.seed ^ 0x6564_6974);
+    for _ in 0..rng.random_range(2..5) {
+        let other_ms = plan.steps.choose(rng).map_or(0, |it| it.at_ms);
+        let at_ms = (other_ms + rng.random_range(0..2_000)).saturating_sub(1_000);
+        let edit = Action::Edit(of(rng, Edit::ALL));
+        plan.steps.push(Step {
+            at_ms,
+            who: of(rng, &[Who::Any, Who::Any, Who::Leader, Who::Last]),
+            for_ms: of(rng, &[0, 3_000, 8_000]),
+            ..step(rng, edit, 1)
+        });
+        let (after, who, faults, for_ms): (_, _, &[Fault], _) = match rng.random_range(0..4) {
+            0 => {
+                let faults = &[Kill, PowerLoss, Pause, Partition, HungDisk, ClockJump];
+                (Some(Moment::Commit), Who::Involved, faults, 10..7_000)
+            }
+            1 => (
+                None,
+                Who::Any,
+                &[Partition, OneWayPartition, Pause],
+                6_000..11_000,
+            ),
+            _ => continue,
+        };
+        plan.steps.push(Step {
+            at_ms,
+            after,
+            action: Action::Fault(of(rng, faults)),
+            who,
+            for_ms: rng.random_range(for_ms),
+            traffic: None,
+        });
+    }
+    plan.steps.sort_by_key(|step| step.at_ms);
+    plan
+}
+
 /// Postpones the later steps, so that the first of them can meet a cluster that has long been idle.
 fn insert_idle_period(rng: &mut StdRng, steps: &mut Vec<Step>) {
     let idle = Step {
@@ -273,11 +326,14 @@ fn add_prerequisites(rng: &mut StdRng, setup: &Setup, steps: &mut Vec<Step>) {
 /// Provokes a moment, and adds crashes and delays that wait for it.
 fn aim_at_moment(rng: &mut StdRng, setup: &mut Setup, steps: &mut Vec<Step>) {
     use Fault::{Delay, HungDisk, Kill, OneWayPartition, Partition, Pause, PowerLoss};
-    let moment = of(rng, Moment::ALL);
+    let moment = of(
+        rng,
+        &[Moment::Vote, Moment::Detach, Moment::SnapshotInstall],
+    );
     let (cause, who, for_ms) = match moment {
         Moment::Vote => (of(rng, &[Kill, Partition, Pause]), Who::Leader, 2_500),
         Moment::Detach => (of(rng, &[Kill, Fault::SilenceUntilDetach]), Who::Any, 7_000),
-        Moment::SnapshotInstall => {
+        _ => {
             (setup.snapshots_eagerly, setup.pace_ms) = (true, setup.pace_ms.min(400));
             (of(rng, &[Kill, Partition]), Who::Last, 7_000)
         }

@@ -6,7 +6,9 @@
 mod generate;
 mod scarcity;
 
-pub(crate) use generate::{generate, generate_damaged, generate_migration, generate_scarce};
+pub(crate) use generate::{
+    generate, generate_damaged, generate_edited, generate_migration, generate_scarce,
+};
 pub(crate) use scarcity::{Machine, Scarcity, Traffic};
 use serde::{Deserialize, Serialize};
 
@@ -171,6 +173,7 @@ pub(crate) enum Action {
     Pace(Pace),
     Damage(Damage),
     Fence(Fence),
+    Edit(Edit),
 }
 
 /// A change of what the clients and the backend do.
@@ -251,6 +254,7 @@ listed! {
         Drain,
         TransferLeader,
         Snapshot,
+        /// Applies a document with another lease, and removes or puts back the room rules.
         ChangeSettings,
         /// Restarts the nodes one by one with a higher feature level.
         Upgrade,
@@ -281,6 +285,18 @@ listed! {
 }
 
 listed! {
+    /// An operator changes the document.
+    Edit {
+        /// Withdraws and grants a room, a key and an API token, again and again for `for_ms`.
+        ChangeAccess,
+        /// Two operators do that at once.
+        TwoWriters,
+        /// Lowers `retention_count` so far that a confirmation would evict nearly every event.
+        MistakenLimit,
+    }
+}
+
+listed! {
     /// A change of durable bytes. In half of the cases, the nodes are down for `for_ms`.
     Damage {
         FlippedBit,
@@ -305,16 +321,18 @@ listed! {
     }
 }
 
-listed! {
-    /// The start of a short window, which a fault at a random time rarely hits.
-    Moment {
-        /// A node grants its vote.
-        Vote,
-        /// A leader proposes to detach a node.
-        Detach,
-        /// A node has stored a leader's snapshot, and has yet to load it and to purge its log.
-        SnapshotInstall,
-    }
+/// The start of a short window, which a fault at a random time rarely hits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Moment {
+    /// A node grants its vote.
+    Vote,
+    /// A leader proposes to detach a node.
+    Detach,
+    /// A node has stored a leader's snapshot, and has yet to load it and to purge its log.
+    SnapshotInstall,
+    /// An operator asks a member to commit a document.
+    Commit,
 }
 
 impl Fault {
@@ -331,6 +349,12 @@ impl Fault {
 }
 
 impl Plan {
+    pub(crate) fn has_edits(&self) -> bool {
+        let settings = Action::Operation(Operation::ChangeSettings);
+        let is_edit = |it: &Step| it.action == settings || matches!(it.action, Action::Edit(_));
+        self.steps.iter().any(is_edit)
+    }
+
     pub(crate) fn has_damage(&self) -> bool {
         self.steps
             .iter()

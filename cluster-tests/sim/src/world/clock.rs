@@ -16,6 +16,7 @@ thread_local! {
     static NOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
     /// The sum of the jumps of all monotonic clocks.
     static GAINED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static LAST_JUMP: Cell<Option<Duration>> = const { Cell::new(None) };
     static ORIGIN: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
@@ -41,6 +42,12 @@ pub(crate) fn age_max(since: Duration) -> Duration {
 
 pub(super) fn jumped(by: Duration) {
     GAINED.set(GAINED.get() + by);
+    LAST_JUMP.set(Some(now()));
+}
+
+/// When any node's monotonic clock last jumped.
+pub(crate) fn last_jump() -> Option<Duration> {
+    LAST_JUMP.get()
 }
 
 pub(super) fn set(now: Duration) {

@@ -69,6 +69,7 @@ impl Simulator for Edge {
             "erasure_interval_s" => only_if(setup.snapshots_eagerly, 10),
             "erasure_delay_s" => only_if(setup.snapshots_eagerly, 2),
             "feature_level" => return NEWEST_FEATURE_LEVEL,
+            "builtin_beside_application" => return 1,
             "memory_limit" => return caller().machine.memory_bytes as u64,
             "resident_bytes" => return caller().heap_bytes() as u64,
             "sweep_sessions_max" => scale,

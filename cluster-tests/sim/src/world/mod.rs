@@ -168,6 +168,12 @@ pub(crate) fn reached(probe: &str) {
     }
 }
 
+/// Counts a situation that the simulator causes at a node.
+pub(crate) fn reached_at(probe: &str, host: IpAddr) {
+    reached(probe);
+    LAST_REACHED.with_borrow_mut(|all| all.insert(probe.to_owned(), (clock::now(), host)));
+}
+
 /// When a node last reached a probe, and the node's host.
 pub(crate) fn last_reached(probe: &str) -> Option<(Duration, IpAddr)> {
     LAST_REACHED.with_borrow(|all| all.get(probe).copied())
