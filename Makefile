@@ -137,7 +137,7 @@ cluster: test-programs interop ## Tests with real nodes, real clients and kill -
 	@$(RUST_TESTS) anyCluster $(ONLY)
 
 sim: sim-program ## Simulate a cluster with faults; SEED=7 runs one seed, SEEDS=1000 searches (docs/internals/testing.md)
-	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(DAMAGE:%=--damage) $(MIGRATION:%=--migration) $(KEEP_GOING:%=--keep-going)
+	@$(SIM_BIN) run $(SEED:%=--seed %) $(SEEDS:%=--seeds %) $(PLAN:%=--plan %) $(BUG:%=--bug %) $(GATEWAYS:%=--gateways %) $(SCARCE:%=--scarce) $(DAMAGE:%=--damage) $(MIGRATION:%=--migration) $(EDITS:%=--edits) $(KEEP_GOING:%=--keep-going)
 
 bench: $(if $(GUIDED),static bench-program,bench-binaries) $(VENV)/nats $(if $(PEERS),peers) ## Run the benchmarks; ONLY=rooms selects, PEERS=1 adds other servers, JSON=1 prints JSON
 	ulimit -n hard && ROOMCAST_BIN=$(if $(GUIDED),$(STATIC_BIN),$(RELEASE_BIN)) NATS_SERVER=$(VENV)/bin/nats-server \

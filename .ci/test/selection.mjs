@@ -24,6 +24,10 @@ const SLOW = [
 /** The cluster tests of `make test`. They may need the npm packages of cluster-tests/interop, and nothing else. */
 export const MAIN_CLUSTER_TESTS = [
   "broadcast::all_nodes_see_one_order_under_concurrent_publishers",
+  "document::access::a_new_key_works_on_every_node_when_apply_returns",
+  "document::access::an_invalid_token_line_fails_the_apply_names_the_line_and_changes_nothing",
+  "document::bootstrap::a_restored_cluster_admits_nobody_until_apply_so_a_removed_token_does_not_return",
+  "document::limits::a_lowered_limit_waits_for_its_confirmation_and_the_rest_takes_effect",
   "polling::any_node_takes_any_request_of_a_polling_session",
   "reference::customers_miss_nothing_when_a_leader_and_the_gateway_are_killed",
   "restart::sessions_resume_after_all_nodes_were_killed_at_once",

@@ -11,3 +11,9 @@ pub use crate::{
 
 /// For the simulation, which reads each node's status.
 pub use crate::api::http::NodeReport;
+
+/// For the simulation and for clusters within one process, which apply documents.
+pub use crate::{
+    config::document::Bundle,
+    document::{Applied, ApplyError, DocumentStatus, Operator, PendingLimit, Preview},
+};

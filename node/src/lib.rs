@@ -44,6 +44,7 @@ mod cli;
 mod client_port;
 pub mod config;
 mod diagnostics;
+mod document;
 #[doc(hidden)]
 pub mod internal;
 mod kubernetes;

@@ -46,10 +46,11 @@ pub use propose::completion::{Attach, Attached, Completion, DecidedBy, Opening};
 pub use propose::disconnection::{Disconnection, socket_ref};
 pub use propose::result::{Completed, Joined, OperationError, OperationResult};
 pub use propose::trial::Trial;
+pub use replica::document::DocumentLoader;
 pub use replica::offset;
 pub use replica::remote::{ReadFailure, Wait};
 pub use replica::whole::WholeReplica;
-pub use settings::SETTINGS;
+pub use settings::{SETTINGS, SettingInForce};
 pub use socket::encoded::connect_response;
 pub use socket::meta::MetaView;
 pub use socket::parser_limits::{Place, is_too_deep, may_exceed_parser};
@@ -61,6 +62,6 @@ pub use socket::{
     PACKET_REQUEST, PLAIN_PID_PREFIX, PendingAck, SERVER_DISCONNECT, SilentLeave,
 };
 pub use tasks::digest::Digest;
+pub use tasks::document::{CommitError, DocumentLog, NewDocument};
 pub use tasks::grace::GraceSummary;
 pub use tasks::pinned::PinnedEvents;
-pub use tasks::settings::{OwnSettings, SettingInForce, SettingsMemory};

@@ -1,16 +1,26 @@
-//! Formats and copies the replicated `[cluster]` settings, one key at a time.
+//! Formats and copies the replicated settings, one key at a time.
 
 use std::time::Duration;
 
 use roomcast_proto::command::{CrowdPolicy, RoomRetention, Settings};
 use roomcast_types::units;
+use serde::{Deserialize, Serialize};
 
 const NO_EARLY_DROPS_MS: u64 = roomcast_state::Settings::NO_EARLY_DROPS_MS;
+
+/// One cluster setting in effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingInForce {
+    /// The setting's name, with dashes.
+    pub key: String,
+    /// The value, in the document's syntax.
+    pub value: String,
+}
 
 /// One replicated setting.
 #[derive(Debug)]
 pub struct Setting {
-    /// The key's flag, without its leading dashes.
+    /// The setting's name, with dashes.
     pub flag: &'static str,
     unit: Unit,
     get: fn(&Settings) -> u64,
@@ -116,7 +126,7 @@ pub const SETTINGS: &[Setting] = &[
 
 impl Setting {
     /// The value as a number: milliseconds, bytes or a count.
-    pub(crate) fn number(&self, settings: &Settings) -> u64 {
+    pub fn number(&self, settings: &Settings) -> u64 {
         (self.get)(settings)
     }
 

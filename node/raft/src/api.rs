@@ -118,6 +118,8 @@ pub struct Config {
     pub seeds: Vec<String>,
     /// How many of the first `seeds` bootstrap a cluster if none exists.
     pub bootstrap_expect: usize,
+    /// Whether an empty node may bootstrap a cluster without an operator's call to its peer port.
+    pub creates: bool,
     /// The number of Raft groups. It is read only at bootstrap.
     pub groups: u32,
     /// Raft's timeouts.
@@ -159,6 +161,7 @@ impl Config {
             log_segment_bytes: 1 << 20,
             transfer_bytes_per_second: 1 << 30,
             entropy: Entropy::from_os(),
+            creates: true,
             on_fatal: Arc::new(|reason: &str| tracing::error!(reason, "consensus failed")),
         }
     }

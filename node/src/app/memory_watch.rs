@@ -12,7 +12,7 @@ use roomcast_types::limits;
 use roomcast_types::units::show_mebibytes;
 use tokio::time::Instant;
 
-use crate::auth::tokens::TokenVerifier;
+use super::ClientAccess;
 
 /// How often the container's limit is read and the gauges are updated. It is less than the
 /// backstop's longest pause, so that each measurement of an idle node includes them.
@@ -92,14 +92,14 @@ fn read_container() -> u64 {
 pub(super) fn start(
     limits: MemoryLimits,
     cluster: &Arc<Cluster>,
-    tokens: Option<Arc<TokenVerifier>>,
+    clients: Arc<ClientAccess>,
     tasks: &Tasks,
 ) {
-    let watching = run(limits, Arc::clone(cluster), tokens);
+    let watching = run(limits, Arc::clone(cluster), clients);
     tasks.spawn(tasks.token().run_until_cancelled_owned(watching));
 }
 
-async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, tokens: Option<Arc<TokenVerifier>>) {
+async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, clients: Arc<ClientAccess>) {
     let mut backstop = Backstop::new(cluster.memory());
     let (mut resident, mut socket_bytes) = (0, 0);
     let mut refresh_due = Instant::now();
@@ -114,7 +114,7 @@ async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, tokens: Option<Arc
             refresh_due = Instant::now() + REFRESH_EVERY;
             limits.record(read_container());
             socket_bytes = process::socket_buffer_bytes();
-            divide(limits.of_node(), &cluster, tokens.as_deref());
+            divide(limits.of_node(), &cluster, &clients);
             report(&cluster, resident, backstop.reserved_bytes());
         }
         let pause = backstop.adjust(resident, limits.of_process(socket_bytes));
@@ -124,13 +124,11 @@ async fn run(mut limits: MemoryLimits, cluster: Arc<Cluster>, tokens: Option<Arc
 }
 
 /// Divides the limit again if it has changed.
-fn divide(limit: u64, cluster: &Cluster, tokens: Option<&TokenVerifier>) {
+fn divide(limit: u64, cluster: &Cluster, clients: &ClientAccess) {
     let before = cluster.memory().limit() as u64;
     if limit != before {
         cluster.set_memory_limit(limit);
-        if let Some(tokens) = tokens {
-            tokens.fit_cache_to(limit);
-        }
+        clients.fit_cache_to(limit);
         let [before, limit] = [before, limit].map(show_mebibytes);
         tracing::info!(before, limit, "the container's memory limit has changed");
     }

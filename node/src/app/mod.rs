@@ -2,12 +2,14 @@
 //!
 //! - `server`: the public `Server`, its builder, and the order of startup.
 //! - `preflight`: the part of the startup that `roomcast config check` runs too.
-//! - `config_report`: reports warnings and access digests at startup and after reloads.
+//! - `config_report`: reports warnings, and the settings that wait for a restart.
+//! - `documents`: enforces the cluster's document, and applies a single node's own one.
 //! - `api_port`: the API port's routes and authorization.
 //! - `clients`: client authentication and the permission policy.
 //! - `provider_keys`: copies of the identity providers' keys, on disk and on other nodes.
 //! - `dispatch`: chooses between the built-in handler and a backend.
-//! - `secrets`: reloadable API tokens and webhook secrets.
+//! - `backends`: starts the backends and the webhooks.
+//! - `notify`: reports readiness to systemd.
 //! - `memory_watch`: measures the memory, and follows the container's limit.
 //! - `stored_state`: how much memory the replicated state needs.
 //! - `tls`: the ports' certificates.
@@ -17,17 +19,19 @@
 //! - `page`: serves the demo page.
 
 mod api_port;
+mod backends;
 mod clients;
 mod config_report;
 pub(crate) mod demo;
 mod dispatch;
+mod documents;
 pub(crate) mod logging;
 mod memory_watch;
+mod notify;
 mod observing;
 mod page;
 pub(crate) mod preflight;
 mod provider_keys;
-mod secrets;
 mod server;
 pub(crate) mod stored_state;
 mod tls;
@@ -37,7 +41,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clients::ClientAccess;
-use config_report::ConfigReport;
 pub(crate) use memory_watch::node_limit;
 pub(crate) use page::chat as chat_page;
 use roomcast_engine::{DrainPace, Engine};
@@ -57,16 +60,14 @@ use tokio_util::sync::CancellationToken;
 use crate::api::http::NodeHandle;
 use crate::api::http::{self, ApiListener, ForwardedRequests};
 use crate::api::operations::Operations;
-use crate::app::demo::Demo;
-use crate::backend::{BackendDoor, Backends, HubSettings};
-use crate::client_port::{ClientPort, ClientPortParts, Cors, HttpSettings, Readiness};
-use crate::config::{CorsOrigins, Mode, Policy, Role, ServeConfig};
+use crate::backend::{BackendDoor, Backends};
+use crate::client_port::{ClientPort, ClientPortParts, HttpSettings, Readiness};
+use crate::config::{Document, Mode, Role, ServeConfig};
 use crate::diagnostics::sampler;
 use crate::diagnostics::{self, Diagnostics};
-use crate::pubsub::{Authorizer, Pubsub};
-use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces, SharedHandler};
-use roomcast_cluster::Startup;
-use roomcast_cluster::{Cluster, Forwarder, OwnSettings};
+use crate::document::{Documents, Responder, Service};
+use crate::socketio::{Clients, Door, Gate, NamespaceError, Namespaces};
+use roomcast_cluster::{Cluster, DocumentLoader, Forwarder, Startup};
 
 /// The backends' part of the 15 s that the Helm chart allows a shutdown beyond `drain_timeout`.
 /// Raft needs 4 s to stop.
@@ -115,9 +116,9 @@ pub enum ServeError {
         /// The problem.
         wrong: &'static str,
     },
-    /// A webhook's URL needs TLS, and this machine has no root certificates.
-    #[error("webhooks: {0}; install ca-certificates, or set outgoing-ca-file")]
-    Webhooks(#[source] std::io::Error),
+    /// A single node has no document, or an invalid one.
+    #[error(transparent)]
+    Document(#[from] crate::config::ConfigErrors),
     /// Metrics cannot be recorded.
     #[error(transparent)]
     Metrics(#[from] roomcast_platform::metrics::InstallError),
@@ -133,16 +134,16 @@ fn serve_api(
     node: &Node,
     listener: TcpListener,
     tasks: &Tasks,
-) -> Result<http::ApiAuth, ServeError> {
+) -> http::ApiAuth {
     let tasks = tasks.child();
     let looking = Arc::clone(&node.diagnostics).run();
     tasks.spawn(tasks.token().run_until_cancelled_owned(looking));
-    let auth = api_port::auth(config, &tasks)?.with_memory(&node.memory);
+    let auth = api_port::auth(config, node.documents.live().clone()).with_memory(&node.memory);
     let router = api_port::router(node, &auth, &tasks);
     let listener = ApiListener::new(listener, http::CONNECTIONS_MAX).within(&node.memory);
     let listener = listener.secured(node.tls.api_port.clone());
     tasks.spawn(http::serve(listener, router, tasks.token()));
-    Ok(auth)
+    auth
 }
 
 /// The client side of a node. It listens before the node joins a cluster, and admits clients after.
@@ -165,7 +166,7 @@ impl ClientSide {
         gate: Option<Gate>,
         tasks: Tasks,
     ) -> Result<Self, ServeError> {
-        let client_acceptor = Arc::new(Door::behind(gate).following_events());
+        let client_acceptor = Arc::new(Door::behind(gate).following(node.documents.live().clone()));
         let heartbeat = config.engine.ping_interval + config.engine.ping_timeout;
         let forwarder = Forwarder::new(heartbeat);
         let acceptor = Arc::<Door>::clone(&client_acceptor);
@@ -185,7 +186,6 @@ impl ClientSide {
             owners: Some(Arc::<Forwarder>::clone(&forwarder)),
             http: HttpSettings {
                 tls: node.tls.client_port.clone(),
-                sites: config.sites(),
                 trusted_proxies: config.trusted_proxies.clone(),
                 addresses: (&config.rates).into(),
                 ..http
@@ -219,21 +219,16 @@ impl ClientSide {
         self.forwarder.connect(cluster.consensus().clone());
         cluster.serve_sessions(self.port.engine());
         cluster.acknowledge(config.engine.ping_interval);
-        let event_bytes_max = config.cluster.event_bytes_max as usize;
         let connects = config.rates.connects_per_connection;
-        let clients = Clients::limited(
-            Arc::clone(cluster),
-            namespaces,
-            event_bytes_max,
-            connects,
-            self.sessions_max,
-        );
+        let clients =
+            Clients::limited(Arc::clone(cluster), namespaces, connects, self.sessions_max);
         if config.role != Role::Core {
             self.client_acceptor.unlock(clients);
         }
         let (engine, metrics) = (Arc::clone(self.port.engine()), node.metrics.clone());
         let report = sampler::run(
             Arc::clone(cluster),
+            Arc::clone(&node.documents),
             engine,
             metrics,
             config.raft.peer_round_trip,
@@ -252,7 +247,8 @@ struct Node {
     memory: Arc<Memory>,
     handle: Arc<NodeHandle>,
     diagnostics: Arc<Diagnostics>,
-    config_report: Arc<ConfigReport>,
+    documents: Arc<Documents>,
+    clients: Arc<ClientAccess>,
     operations: Arc<Operations>,
     metrics: Metrics,
     backends: BackendDoor,
@@ -276,12 +272,12 @@ impl Node {
         config: &ServeConfig,
         metrics: Metrics,
         tls: PortTls,
-        clients: &ClientAccess,
+        documents: Arc<Documents>,
         limit: u64,
     ) -> Self {
-        if let Some(tokens) = &clients.tokens {
-            tokens.fit_cache_to(limit);
-        }
+        let clients = ClientAccess::new(config, documents.live().clone(), limit);
+        let (switched, asked) = (Arc::clone(&clients), Arc::clone(&clients));
+        documents.before_each(move |document| switched.switch(document));
         let backends = BackendDoor::default();
         let service = backends.clone();
         let list_backends = move || service.backends().map_or(Vec::new(), Backends::status);
@@ -290,10 +286,12 @@ impl Node {
             memory: memory_of(config.role, limit),
             handle: Arc::new(NodeHandle::new(
                 config,
-                clients.tokens.clone(),
+                Arc::clone(&documents),
+                move || asked.ready(),
                 list_backends,
             )),
-            config_report: ConfigReport::start(config, &clients.permissions(), &diagnostics),
+            documents,
+            clients,
             diagnostics,
             operations: Arc::new(Operations::default()),
             metrics,
@@ -304,18 +302,24 @@ impl Node {
         }
     }
 
-    /// Connects status and diagnostics to the cluster, and starts serving forwarded API requests.
-    fn joined_cluster(&self, cluster: &Arc<Cluster>, clients: &ClientAccess) {
+    /// Connects the document, the status and the diagnostics to the cluster.
+    fn joined_cluster(&self, cluster: &Arc<Cluster>) {
+        self.documents.joined(cluster);
         self.handle.cluster_started(cluster);
         let (sampled, serves_clients) = (Arc::clone(cluster), self.serves_clients);
+        let documents = Arc::clone(&self.documents);
         self.diagnostics.unlock(cluster, move || {
-            sampler::sample_health(&sampled, serves_clients)
+            sampler::sample_health(&sampled, &documents, serves_clients)
         });
-        let forwarded = provider_keys::Responder {
-            tokens: clients.tokens.clone(),
+    }
+
+    /// Starts serving the requests that reach the peer port from other nodes and from `apply`.
+    fn serve_peers(&self, cluster: &Cluster, service: Arc<Service>) {
+        let next = provider_keys::Responder {
+            clients: Arc::clone(&self.clients),
             next: ForwardedRequests(api_port::services(self).for_forwarded()),
         };
-        cluster.serve_api_requests(self.diagnostics.responder(forwarded));
+        cluster.serve_api_requests(self.diagnostics.responder(Responder { service, next }));
     }
 }
 
@@ -375,6 +379,7 @@ fn cluster_startup(
                 },
             })
             .collect(),
+        creates: config.may_create(),
         groups: config.raft.groups,
         timings: Timings::for_round_trip(config.raft.peer_round_trip),
         disk_reserve_bytes: config.raft.disk_reserve_bytes,
@@ -399,67 +404,13 @@ fn cluster_startup(
         memory: Arc::clone(&node.memory),
         peer,
         snapshot_every_entries: edge::tuned("snapshot_entries", config.raft.snapshot_every_entries),
-        settings: config.cluster.to_proto(),
+        settings: Document::default_settings(config.raft.peer_round_trip),
+        loader: Some(Arc::<Documents>::clone(&node.documents) as Arc<dyn DocumentLoader>),
         outside,
         supported_level: (config.raft.feature_level_max)
             .unwrap_or(edge::tuned("feature_level", FEATURE_LEVEL.into()) as u32),
         parser: config.engine.parser,
         entropy,
-    }
-}
-
-fn own_settings(config: &ServeConfig) -> OwnSettings {
-    OwnSettings {
-        settings: config.cluster.to_proto(),
-        given: config.cluster_given.clone(),
-    }
-}
-
-/// By default, a production node leaves CORS to the proxy in front of it.
-fn cors(config: &ServeConfig) -> Cors {
-    match (&config.http.cors_origins, config.mode) {
-        // The port has already rejected every origin that is neither loopback nor listed.
-        (None | Some(CorsOrigins::Listed(_)), Mode::Development) => Cors::AnyOrigin,
-        (Some(origins), _) => origins.into(),
-        (None, Mode::Production) => Cors::Off,
-    }
-}
-
-/// Starts serving backends. In development, the default fallback for a namespace without a backend
-/// is the built-in handler.
-fn backends(config: &ServeConfig, cluster: &Arc<Cluster>, clients: &ClientAccess) -> Backends {
-    let permits = clients.permits.clone();
-    let builtin: SharedHandler = match config.mode {
-        Mode::Production => {
-            let builtin = Pubsub::for_production(permits);
-            Arc::new(builtin.limited((&config.rates).into()))
-        }
-        Mode::Development => Arc::new(demo(config, permits)),
-    };
-    let may_come = config.mode == Mode::Production && config.api.tokens.is_some();
-    let settings = HubSettings {
-        config: config.backends.clone(),
-        policy: match config.mode {
-            Mode::Production => Policy::Wait,
-            Mode::Development => Policy::Builtin,
-        },
-        start_grace: match may_come {
-            true => limits::BACKEND_START_GRACE,
-            false => Duration::ZERO,
-        },
-        builtin,
-        terminates_tls: config.tls.client_port.is_some(),
-    };
-    Backends::start_with_policy(Arc::clone(cluster), settings, clients.listed())
-}
-
-fn demo(config: &ServeConfig, permits: Option<Authorizer>) -> Demo {
-    Demo {
-        node: config.identity.node_id,
-        process: std::process::id(),
-        pubsub: Pubsub::default()
-            .with_authorizer(permits)
-            .limited((&config.rates).into()),
     }
 }
 

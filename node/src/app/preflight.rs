@@ -2,20 +2,19 @@
 //!
 //! `roomcast config check` runs it too, so every such reason not to start belongs here.
 
-use std::io;
 use std::sync::Arc;
 
-use roomcast_platform::https::{self, Proxies};
 use roomcast_platform::tls::MemberTls;
 use roomcast_platform::traces::TraceExporter;
 
-use super::{ClientAccess, PortTls, ServeError, cors};
+use super::{PortTls, ServeError};
 use crate::client_port::HttpSettings;
-use crate::config::{KeyFiles, Permissions, ServeConfig, Warning};
+use crate::config::{ConfigError, ConfigErrors, Document, KeyFiles, Mode, ServeConfig, Warning};
+use crate::document::Documents;
 
 /// The contents of the files that a configuration names.
 pub(crate) struct Preflight {
-    pub(super) clients: ClientAccess,
+    pub(super) documents: Arc<Documents>,
     pub(super) tls: PortTls,
     pub(super) http: HttpSettings,
 }
@@ -27,27 +26,20 @@ impl Preflight {
     /// All errors, of which there is at least one.
     pub(crate) fn run(config: &ServeConfig) -> Result<Self, Vec<ServeError>> {
         let mut errors = Vec::new();
-        let clients = record(ClientAccess::open(config), &mut errors);
+        record(check_own_document(config), &mut errors);
+        let documents = Documents::new(config);
         let tls = record(PortTls::open(config), &mut errors);
-        let http = record(
-            HttpSettings::from_config(&config.http, cors(config)),
-            &mut errors,
-        );
-        if config
-            .webhooks
-            .hooks
-            .iter()
-            .any(|it| https::uses_tls(&it.url))
-        {
-            errors.extend(outgoing_tls(config).err().map(ServeError::Webhooks));
-        }
+        let http = HttpSettings::from_config(config, documents.live().clone());
+        let http = record(http, &mut errors);
         let ca_file = config.tls.outgoing_ca_file.as_deref();
         let traces = TraceExporter::from_env(ca_file, config.identity.node_id);
         record(traces, &mut errors);
-        match (clients, tls, http) {
-            (Some(clients), Some(tls), Some(http)) if errors.is_empty() => {
-                Ok(Self { clients, tls, http })
-            }
+        match (tls, http) {
+            (Some(tls), Some(http)) if errors.is_empty() => Ok(Self {
+                documents,
+                tls,
+                http,
+            }),
             _ => Self::fail(config, errors),
         }
     }
@@ -76,25 +68,24 @@ impl Preflight {
     pub(crate) fn peer_tls(&self) -> &MemberTls {
         &self.tls.members
     }
-
-    /// Returns the permission policy, which is empty without a policy file.
-    pub(crate) fn policy(&self) -> Arc<Permissions> {
-        self.clients.permissions()
-    }
 }
 
 fn record<T>(outcome: Result<T, impl Into<ServeError>>, errors: &mut Vec<ServeError>) -> Option<T> {
     outcome.map_err(|error| errors.push(error.into())).ok()
 }
 
-/// Fails if this machine has no root certificates.
-fn outgoing_tls(config: &ServeConfig) -> io::Result<()> {
-    let ca_file = config.tls.outgoing_ca_file.as_deref();
-    https::Client::new(
-        true,
-        ca_file,
-        Proxies::from_env(),
-        config.webhooks.timeout(),
-    )
-    .map(drop)
+fn check_own_document(config: &ServeConfig) -> Result<(), ConfigErrors> {
+    let is_unreachable = config.tls.secret.is_none() && config.is_alone();
+    match &config.document {
+        Some(source) => Document::check(&source.read(config.mode)?).map(drop),
+        None if is_unreachable && config.mode == Mode::Production => {
+            Err(ConfigErrors(vec![ConfigError {
+                key: "document".to_owned(),
+                origin: None,
+                wrong: "is missing, so this node would admit nobody".to_owned(),
+                right: "--document cluster.toml, or a secret for `roomcast apply`".to_owned(),
+            }]))
+        }
+        None => Ok(()),
+    }
 }

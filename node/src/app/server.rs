@@ -7,40 +7,32 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Extensions, HeaderMap};
-use roomcast_cluster::{Cluster, SettingsMemory};
+use roomcast_cluster::Cluster;
 use roomcast_engine::{Forbidden, Handshake};
 use roomcast_platform::edge::{Signal, TcpListener};
-use roomcast_platform::memory::Memory;
 use roomcast_platform::process::{self, EndSignals};
 use roomcast_platform::shutdown::Tasks;
 use roomcast_types::ids::Entropy;
 use roomcast_types::limits;
 
+use super::documents::{self, Holders};
 use super::memory_watch::{self, MemoryLimits};
 use super::preflight::Preflight;
 use super::provider_keys::DiskAndPeers;
 use super::{
-    ClientSide, Node, ServeError, backends, cluster_startup, listen, observing, own_settings,
-    secrets, serve_api, shut_down, stored_state,
+    ClientSide, Node, ServeError, backends, cluster_startup, config_report, listen, notify,
+    observing, serve_api, shut_down, stored_state,
 };
-use crate::backend::Backends;
-use crate::backend::webhook;
-use crate::config::{ConfigErrors, Mode, Role, ServeConfig};
-use crate::diagnostics::exposure;
+use crate::api::http::ApiAuth;
+use crate::auth::TokenLifetime;
+use crate::client_port::Readiness;
+use crate::config::{LIFETIME_MAX, Role, ServeConfig};
+use crate::document::Service;
 use crate::kubernetes::statefulset;
 use crate::socketio::{Gate, Io, Namespace, Namespaces, Routes};
 
 /// The polling interval of [`Server::ready`].
 const READY_STEP: Duration = Duration::from_millis(5);
-
-/// See [`ServerBuilder::reload`].
-struct Reload(Box<dyn Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync>);
-
-impl std::fmt::Debug for Reload {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Reload")
-    }
-}
 
 /// Builds a [`Server`]. Errors in namespaces are reported when the server starts.
 #[must_use = "a server is started by `start` or `run`"]
@@ -60,8 +52,6 @@ pub struct ServerBuilder {
     shares_process: bool,
     /// The peer port, if the caller has already bound it.
     peer: Option<TcpListener>,
-    /// Reloads the configuration.
-    reload: Option<Reload>,
     /// The first error.
     error: Option<ServeError>,
 }
@@ -180,18 +170,8 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets the function that reloads the configuration on SIGHUP. Changed cluster settings are
-    /// proposed immediately. Other keys need a restart.
-    pub fn reload(
-        mut self,
-        read: impl Fn() -> Result<ServeConfig, ConfigErrors> + Send + Sync + 'static,
-    ) -> Self {
-        self.reload = Some(Reload(Box::new(read)));
-        self
-    }
-
     /// Starts the node, and returns when it has joined its cluster and serves. In a cluster of
-    /// several nodes, this waits for the other nodes.
+    /// several nodes, this waits for the other nodes, and at first for `roomcast apply --create`.
     ///
     /// # Errors
     /// An invalid namespace (reported before anything is opened), a port in use, or a problem with
@@ -216,69 +196,55 @@ impl ServerBuilder {
         }
         let entropy = Entropy::from_os();
         let mut config = with_node_id(self.config, &entropy);
-        let (opened, mut state) = (self.namespaces, self.state);
-        state.insert(crate::auth::TokenLifetime(config.jwt.lifetime_max));
         let metrics = roomcast_platform::metrics::install()?;
         let loaded = Preflight::run(&config).map_err(|mut errors| errors.remove(0))?;
-        let Preflight { clients, tls, http } = loaded;
         raise_file_limit(config.engine.sessions_max);
         let [client, api, peer] = listen_all(&config, self.peer)?;
-        let api_addr = api.local_addr()?;
+        let (api_addr, peer_addr) = (api.local_addr()?, peer.local_addr()?);
         let tasks = Tasks::new();
-        tls.watch(&tasks);
+        loaded.tls.watch(&tasks);
         let memory_limits = MemoryLimits::new(config.memory_limit, self.shares_process);
         let limit = memory_limits.of_node();
-        let node = Node::new(&config, metrics, tls, &clients, limit);
+        let node = Node::new(&config, metrics, loaded.tls, loaded.documents, limit);
         let state_record = stored_state::check(&config, &node.memory)?;
-        let auth = serve_api(&config, &node, api, &tasks)?;
-        node.config_report.watch_key_files(&tasks);
-        exposure::log(&config, &clients.permissions());
+        let auth = serve_api(&config, &node, api, &tasks);
+        config_report::start(&config, &node.documents, &node.diagnostics, &tasks);
+        let handle = Arc::clone(&node.handle);
+        let notifying = notify::run(move || handle.ready(), node.draining.clone());
+        tasks.spawn(tasks.token().run_until_cancelled_owned(notifying));
         tracing::info!(node = config.identity.node_id, client = %config.listen.client,
             api = %api_addr, peer = %config.listen.peer, "node starting");
 
-        // In development without application namespaces, the built-in handler serves them all.
-        let opens_all = opened.is_none() && config.mode == Mode::Development;
-        let opened = open_webhooks(&config, &node.memory, &tasks, opened)?;
         let client_side = ClientSide::start(
             &config,
             &node,
             entropy.clone(),
             client,
-            http,
+            loaded.http,
             self.gate,
             tasks.child(),
         )?;
-        let remembered = remembered(&config);
-        let start = cluster_startup(&config, peer, entropy, &node);
-        let cluster = Cluster::join(start).await?;
+        let cluster = Cluster::join(cluster_startup(&config, peer, entropy, &node)).await?;
         // A node that joined through seeds learns its ID only now.
         let node_id = cluster.consensus().node_id();
         config.identity.node_id = node_id;
         client_side.port.engine().set_node(node_id);
         observing::trace(&config, &tasks)?;
-        cluster.keep_settings(own_settings(&config), remembered);
         stored_state::watch(&cluster, state_record, &tasks);
-        memory_watch::start(memory_limits, &cluster, clients.tokens.clone(), &tasks);
-        node.joined_cluster(&cluster, &clients);
-        clients.start(DiskAndPeers::new(&cluster), &node.config_report, &tasks);
-        let backends = backends(&config, &cluster, &clients);
-        let opened = open_to(&backends, opened, opens_all);
-        node.backends.unlock(&backends);
-        let opened = observing::open_admin_ui(&config, &node, opened, auth);
-        let opened = clients.protect(opened.with_state(state));
-        client_side.accept_clients(&config, &node, &cluster, opened);
-        (node.operations).unlock(Io::new(Arc::clone(&cluster), "/".into()));
-        let cluster_id = cluster.consensus().cluster_id();
-        tracing::info!(node = node_id, cluster = cluster_id, "node serving");
-        Ok(Server {
+        memory_watch::start(memory_limits, &cluster, Arc::clone(&node.clients), &tasks);
+        node.joined_cluster(&cluster);
+        let server = Server {
             config,
             node,
             client_side,
             cluster,
             api_addr,
             tasks,
-            reload: self.reload,
-        })
+        };
+        server.open(self.namespaces, self.state, auth, peer_addr);
+        let cluster_id = server.cluster.consensus().cluster_id();
+        tracing::info!(node = node_id, cluster = cluster_id, "node serving");
+        Ok(server)
     }
 
     /// Starts the node and runs it like `roomcast serve`: until SIGINT, SIGTERM or a drain request
@@ -334,13 +300,6 @@ fn with_node_id(mut config: ServeConfig, entropy: &Entropy) -> ServeConfig {
     config
 }
 
-fn remembered(config: &ServeConfig) -> SettingsMemory {
-    match config.role {
-        Role::All | Role::Core => SettingsMemory::open(&config.identity.data_dir),
-        Role::Gateway => SettingsMemory::of_gateway(),
-    }
-}
-
 /// Opens the client port, the API port and, unless it is given, the peer port.
 fn listen_all(
     config: &ServeConfig,
@@ -353,27 +312,6 @@ fn listen_all(
         None => listen("peer-addr", config.listen.peer)?,
     };
     Ok([client, api, peer])
-}
-
-/// In development, every namespace is open.
-fn open_to(backends: &Backends, opened: Namespaces, opens_all: bool) -> Namespaces {
-    match opens_all {
-        true => backends.open_all(opened),
-        false => backends.open(opened),
-    }
-}
-
-fn open_webhooks(
-    config: &ServeConfig,
-    memory: &Memory,
-    tasks: &Tasks,
-    opened: Option<Namespaces>,
-) -> Result<Namespaces, ServeError> {
-    let opened = opened.unwrap_or_else(Namespaces::closed);
-    let signing = secrets::of_webhooks(config, tasks)?;
-    let ca_file = config.tls.outgoing_ca_file.as_deref();
-    let opened = webhook::open_signed(&config.webhooks, signing, ca_file, memory, opened);
-    opened.map_err(ServeError::Webhooks)
 }
 
 /// Raises the open file limit as far as possible, because each connection needs a descriptor. Warns
@@ -419,7 +357,6 @@ pub struct Server {
     cluster: Arc<Cluster>,
     api_addr: SocketAddr,
     tasks: Tasks,
-    reload: Option<Reload>,
 }
 
 impl std::fmt::Debug for Server {
@@ -444,7 +381,6 @@ impl Server {
             without_log: false,
             shares_process: true,
             peer: None,
-            reload: None,
             error: None,
         }
     }
@@ -467,9 +403,10 @@ impl Server {
         self.api_addr
     }
 
-    /// Waits until the node is ready: every group has a leader, and this node holds a lease for it.
+    /// Waits until the node is ready: it holds a lease in every group, and has the cluster's
+    /// document.
     pub async fn ready(&self) {
-        while self.cluster.serves().is_err() {
+        while self.cluster.serves().is_err() || self.node.documents.ready().is_err() {
             tokio::time::sleep(READY_STEP).await;
         }
     }
@@ -497,15 +434,59 @@ impl Server {
         self.tasks.stop();
     }
 
+    /// Admits what the document allows, to the application's namespaces and to all others.
+    fn open(
+        &self,
+        application: Option<Namespaces>,
+        mut state: Extensions,
+        api: ApiAuth,
+        peer_addr: SocketAddr,
+    ) {
+        let (config, node, cluster, tasks) = (&self.config, &self.node, &self.cluster, &self.tasks);
+        let (clients, live) = (Arc::clone(&node.clients), node.documents.live().clone());
+        clients.start(DiskAndPeers::new(cluster), tasks);
+        let (memory, authorizer) = (&node.memory, clients.authorizer());
+        let (backends, opened) = backends::start(
+            config,
+            cluster,
+            memory,
+            live.clone(),
+            authorizer,
+            application,
+            tasks,
+        );
+        node.backends.unlock(&backends);
+        // Without a document, the longest lifetime lets a revocation outlast any token.
+        let lifetime = move || live.get().map_or(LIFETIME_MAX, |it| it.jwt.lifetime_max);
+        state.insert(TokenLifetime::following(lifetime));
+        let opened = observing::open_admin_ui(config, node, opened, api.clone());
+        let opened = clients.protect(opened.with_state(state));
+        (self.client_side).accept_clients(config, node, cluster, opened);
+        (node.operations).unlock(Io::new(Arc::clone(cluster), "/".into()));
+        let holders = Holders {
+            config: config.clone(),
+            clients,
+            api,
+            backends,
+        };
+        let service = Service::new(Arc::clone(cluster), Arc::clone(&node.documents), holders);
+        let enforcing = Arc::clone(&service).run();
+        tasks.spawn(tasks.token().run_until_cancelled_owned(enforcing));
+        node.serve_peers(cluster, service);
+        let peer = (peer_addr, &node.tls.members);
+        documents::apply_own(config, cluster, &node.documents, peer, tasks);
+    }
+
     async fn until(self, mut signals: EndSignals, mut hangups: Signal) {
-        let reload = async {
+        // Many daemons reload on this signal, so an operator may send it to all nodes at once.
+        let ignore = async {
             while hangups.recv().await.is_some() {
-                self.reload_config();
+                tracing::warn!("SIGHUP is ignored: run `roomcast apply`, or restart this node");
             }
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = reload => {}
+            () = ignore => {}
             () = statefulset::remove_leftovers(&self.cluster) => {}
             signal = signals.next() => tracing::info!(signal, "draining"),
             () = self.node.handle.drain_requested() => {
@@ -516,23 +497,5 @@ impl Server {
         }
         statefulset::finish_scale_down(&self.cluster).await;
         self.shutdown().await;
-    }
-
-    fn reload_config(&self) {
-        let Some(Reload(read)) = &self.reload else {
-            return tracing::info!("SIGHUP: this application does not reload its configuration");
-        };
-        let outcome = read();
-        roomcast_platform::metrics::file_refused("config").set(f64::from(outcome.is_err()));
-        match outcome {
-            Ok(config) => {
-                let needs_restart = self.config.needs_restart_for(&config);
-                tracing::info!(needs_restart, "SIGHUP: configuration reloaded");
-                self.cluster.change_settings(own_settings(&config));
-            }
-            Err(errors) => tracing::error!(%errors,
-                "SIGHUP: the configuration is invalid and was not applied; correct it before a \
-                 restart"),
-        }
     }
 }

@@ -13,7 +13,7 @@ use roomcast_proto::backup as pb;
 use roomcast_proto::command::Command;
 use roomcast_raft::offline::{LogEnd, Reserved, StoppedNode};
 use roomcast_raft::peers::PeerAddress;
-use roomcast_state::GroupState;
+use roomcast_state::{GroupState, StateView};
 use roomcast_types::ids::{Entropy, GroupId, NodeId};
 use roomcast_types::limits;
 
@@ -105,7 +105,7 @@ impl DirectoryContents {
         let mut put = |part: &Part| to.write_all(&encoder.encode(part));
         put(&Part::Header(self.header())).map_err(BackupError::Write)?;
         for (group, of) in (0..).zip(&self.groups) {
-            let mut state = of.state.encode();
+            let mut state = StateView::clone(&of.state).without_document().encode();
             while !state.is_empty() {
                 let piece = state.split_to(state.len().min(limits::BACKUP_PAGE_BYTES));
                 put(&Part::State(piece)).map_err(BackupError::Write)?;

@@ -96,7 +96,7 @@ impl Sender {
 
     async fn send_state(&mut self, view: &StateView) -> Result<(), Aborted> {
         let view = view.clone();
-        let mut state = blocking(move || view.encode()).await?;
+        let mut state = blocking(move || view.without_document().encode()).await?;
         while !state.is_empty() {
             let piece = state.split_to(state.len().min(limits::BACKUP_PAGE_BYTES));
             self.send(&Part::State(piece)).await?;

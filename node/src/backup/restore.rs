@@ -10,9 +10,8 @@
 
 use std::io::Read;
 
-use roomcast_cluster::SettingsMemory;
 use roomcast_proto::backup as pb;
-use roomcast_raft::offline::{InitialCluster, NewDirectory, OfflineError, Reserved, canonical};
+use roomcast_raft::offline::{InitialCluster, NewDirectory, Reserved, canonical};
 use roomcast_raft::peers::PeerAddress;
 use roomcast_types::ids::NodeId;
 use xxhash_rust::xxh3::xxh3_128;
@@ -97,8 +96,6 @@ pub(crate) fn restore(
         return Err(BackupError::NoSplit);
     }
     reader.end()?;
-    let dir = directory.unfinished();
-    SettingsMemory::create(&dir).map_err(|source| OfflineError::Disk { dir, source })?;
     let set_aside = directory.finish()?;
     Ok(Restored {
         cluster_id,

@@ -1,13 +1,14 @@
 //! `roomcast serve`: runs one node.
 
 use clap::Arg;
+use futures_util::TryFutureExt;
 use roomcast_platform::logging::start_log;
 use roomcast_platform::process;
 
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
-use crate::app::Server;
 use crate::app::logging::warn_about_unknown_variables;
+use crate::app::{ServeError, Server};
 use crate::config::{ConfigErrors, FILE_KEY, KEYS, Section, ServeConfig};
 
 const STATEFULSET_HELP: &str = "In a Kubernetes StatefulSet, ROOMCAST_LEAVE_TIMEOUT makes the \
@@ -21,7 +22,7 @@ To start a single node for development, with the demo page at http://127.0.0.1:3
 --initial-cluster 1=127.0.0.1:5000
 
 To start three nodes behind a load balancer instead, run `roomcast dev`.
-For production, see docs/guides/cluster.md and `roomcast serve --help`.";
+For production, see docs/guides/production.md and `roomcast serve --help`.";
 
 /// Reads the configuration of an application that embeds a node.
 ///
@@ -60,11 +61,14 @@ pub(super) fn run(args: Args) -> Result<(), Failure> {
     config.require_secret()?;
     start_log()?;
     process::end_with_parent()?;
-    let load = move || ServeConfig::check(args.settings.sources());
     let memory_limit = config.memory_limit;
     let server = Server::builder(config).alone_in_process();
-    run_service(memory_limit, server.reload(load).run())
-        .inspect_err(|_| warn_about_unknown_variables())
+    let running = server.run().map_err(|error| match error {
+        // This type decides the exit code.
+        ServeError::Document(errors) => Failure::from(errors),
+        other => other.into(),
+    });
+    run_service(memory_limit, running).inspect_err(|_| warn_about_unknown_variables())
 }
 
 /// Adds advice for a new user if the only errors are that all required settings are missing.

@@ -34,6 +34,10 @@ impl SettingFlags {
         Self(flags)
     }
 
+    pub(super) fn given(&self) -> &[(&'static str, String)] {
+        &self.0
+    }
+
     /// Merges these flags with the current environment and configuration file.
     pub(super) fn sources(&self) -> Sources {
         let mut sources = Sources::collect(&self.0, &|name| std::env::var_os(name));
@@ -74,8 +78,8 @@ pub(super) fn matches(command: clap::Command) -> ArgMatches {
 /// Says what applies instead of a removed flag, because clap would suggest an unrelated one.
 pub(super) fn removed_flag(error: &clap::Error) -> Option<clap::Error> {
     let flag = error.get(ContextKind::InvalidArg)?.to_string();
-    let instead = replacement(&flag.strip_prefix("--")?.replace('-', "_"))?;
-    let message = format!("{flag} was removed: {instead}\n");
+    let reason = replacement(&flag.strip_prefix("--")?.replace('-', "_"))?;
+    let message = format!("{flag} {reason}\n");
     Some(clap::Error::raw(ErrorKind::UnknownArgument, message))
 }
 
@@ -100,10 +104,13 @@ pub(super) fn flag(key: &Key) -> Arg {
     if key.flag != FILE_KEY.flag {
         help.push_str(&format!(" [file: {}]", key.path()));
     }
-    Arg::new(key.flag)
+    let flag = Arg::new(key.flag)
         .long(key.flag)
         .value_name(key.value)
         .help_heading(key.section.heading())
-        .allow_hyphen_values(true)
-        .help(help)
+        .help(help);
+    match key.value {
+        "on|off" => flag.num_args(0..=1).default_missing_value("on"),
+        _ => flag.allow_hyphen_values(true),
+    }
 }

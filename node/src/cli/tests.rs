@@ -17,9 +17,17 @@ fn the_command_line_is_consistent_and_names_every_key() {
         .to_string();
     assert!(!serve.contains("--test-") && !serve.contains("ROOMCAST_TEST_"));
     assert!(serve.contains("[range: 1 to 256] [default: 4]"));
-    let is_shown = |key: &&Key| !matches!(key.section, Section::Dev | Section::Test);
+    let is_shown = |key: &&Key| {
+        !matches!(
+            key.section,
+            Section::Dev | Section::Test | Section::Document
+        )
+    };
     for key in KEYS.iter().filter(is_shown) {
-        let flag = format!("--{} <{}>", key.flag, key.value);
+        let flag = match key.value {
+            "on|off" => format!("--{} [<on|off>]", key.flag),
+            value => format!("--{} <{value}>", key.flag),
+        };
         assert_eq!(
             serve.contains(&flag),
             key.flag != "secret",
@@ -39,7 +47,7 @@ fn the_command_line_is_consistent_and_names_every_key() {
         "--data-dir",
         "--client-bundle-dir",
         "--no-restart",
-        "--retention",
+        "--document",
     ] {
         assert!(dev.contains(flag), "{flag}");
     }
@@ -53,7 +61,7 @@ fn flags_reach_the_configuration() {
         "dev",
         "--nodes",
         "2",
-        "--lease=4s",
+        "--groups=2",
         "--no-restart",
     ];
     let matches = command().try_get_matches_from(line).unwrap();
@@ -64,15 +72,19 @@ fn flags_reach_the_configuration() {
         (config.node_count, config.port, config.restart),
         (2, 3000, None)
     );
-    assert_eq!(config.passed, [("lease", "4s".to_owned())]);
+    assert_eq!(config.passed, [("groups", "2".to_owned())]);
 }
 
 #[test]
 fn every_command_parses_into_its_typed_arguments() {
     let lines = [
-        "serve --node-id 1",
+        "init chat 10.0.0.1",
+        "install",
+        "apply a.toml --create --seeds a:1",
+        "ca",
+        "serve --node-id 1 --create --document a",
         "dev --no-restart",
-        "config check --api a:1 --api-addr b:1 --token-file a --api-token-file b",
+        "config check --api a:1 --api-addr b:1 --token-file a",
         "status --json --check",
         "explain --socket a",
         "drain",
@@ -116,5 +128,10 @@ fn a_removed_flag_names_what_applies_instead() {
         let words = "--peer-tls-cert-file was removed: the nodes authenticate each other";
         assert!(message.contains(words), "{message}");
     }
+    assert!(
+        message("--retention")
+            .unwrap()
+            .contains("has moved to the cluster's document")
+    );
     assert_eq!(message("--retension"), None);
 }

@@ -1,19 +1,7 @@
-//! Access to the API port: its tokens, and the endpoints that need none.
+//! The endpoints of the API port that need no token.
 
 use super::error::Invalid;
-use super::keys::ApiSection;
 use super::pairs;
-use super::reader::Reader;
-
-impl ApiSection {
-    pub(super) fn reject_locked_endpoints(&self, reader: &mut Reader) {
-        if self.open != ApiOpen::ALL && !reader.is_given("api-token-file") {
-            let problem = "closes endpoints, but there are no API tokens to access them with";
-            let expected = "api-token-file as well".to_owned();
-            reader.reject("api-open", (problem.to_owned(), expected));
-        }
-    }
-}
 
 /// The API endpoints that need no token. Neither names a customer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +14,7 @@ pub(crate) struct ApiOpen {
 
 impl ApiOpen {
     /// The default: both endpoints are open.
+    #[cfg(test)]
     pub(crate) const ALL: Self = Self {
         metrics: true,
         openapi: true,

@@ -1,8 +1,9 @@
-//! Converts the `[cluster]` section to the form that is proposed to the Raft log.
+//! Converts the document's settings to the form in which the state machine receives them.
 
 use std::time::Duration;
 
 use roomcast_proto::command::{self, CrowdPolicy};
+use roomcast_types::limits;
 
 use super::keys::ClusterSection;
 use super::overrides::NO_EARLY_DROPS;
@@ -15,6 +16,12 @@ pub(super) const CROWD_POLICIES: [(&str, CrowdPolicy); 2] = [
 /// The longest room name of a new cluster, in bytes. Each retained event stores its rooms' names.
 /// A cluster keeps the limit that it has stored.
 const ROOM_NAME_BYTES_MAX: u32 = 255;
+
+/// The time by which the default lease is longer between distant nodes. It must outlast a
+/// failover, which takes about ten round trips.
+pub(super) fn lease_extension(round_trip: Duration) -> Duration {
+    round_trip.saturating_sub(limits::REGIONAL_ROUND_TRIP) * 10
+}
 
 impl ClusterSection {
     pub(crate) fn to_proto(&self) -> command::Settings {

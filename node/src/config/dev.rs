@@ -1,5 +1,5 @@
-//! The configuration of `roomcast dev`. The `[cluster]` and `[engine]` keys are validated here and
-//! passed to the nodes unchanged.
+//! The configuration of `roomcast dev`. The `[engine]` keys are validated here and passed to the
+//! nodes unchanged.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use super::engine::wire_options;
 use super::error::{ConfigErrors, Invalid};
 use super::key::{Key, Section};
 use super::keys::{
-    ApiSection, ClusterSection, DevKeys, EngineSection, HttpSection, IdentityKeys, KEYS, NodeKeys,
+    ApiSection, DevKeys, EngineSection, HttpSection, IdentityKeys, KEYS, NodeKeys,
     ObservingSection, RaftSection, RatesSection,
 };
 use super::mode::Mode;
@@ -24,11 +24,11 @@ pub(super) const NODES_MAX: u64 = 9;
 /// The peer ports begin 2,000 above the load balancer's port.
 pub(super) const PORT_MAX: u64 = u16::MAX as u64 - 2_000 - NODES_MAX;
 
-/// Top-level keys that are passed to the nodes, in addition to `[cluster]` and `[engine]`.
-const PASSED: [&str; 4] = ["groups", "api-token-file", "api-open", "admin-ui"];
+/// Top-level keys that are passed to the nodes, in addition to `[engine]`.
+const PASSED: [&str; 3] = ["groups", "api-open", "admin-ui"];
 
 /// Top-level keys that `dev` reads for its own use.
-const OWN: [&str; 2] = ["mode", "data-dir"];
+const OWN: [&str; 3] = ["mode", "data-dir", "document"];
 
 /// The validated configuration of a development cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +46,8 @@ pub(crate) struct DevSettings {
     pub(crate) client_bundle_dir: Option<PathBuf>,
     /// The mode of the nodes. In production mode the demo page logs in to get a token.
     pub(crate) mode: Mode,
+    /// The user's own document. `None` means the one in the data directory.
+    pub(crate) document: Option<PathBuf>,
     /// The delay before a node that exited is restarted. `None` disables restarts.
     pub(crate) restart: Option<Duration>,
     /// Flags for every node, as (flag without dashes, text).
@@ -67,11 +69,10 @@ impl DevSettings {
         let keys = DevKeys::read(reader);
         // Read only to report errors here that every node would report.
         RaftSection::groups(reader);
-        ClusterSection::read(reader);
         let parser = EngineSection::read(reader).parser;
         wire_options(reader, parser);
         RatesSection::read(reader);
-        ApiSection::read(reader).reject_locked_endpoints(reader);
+        ApiSection::read(reader);
         ObservingSection::read(reader);
         reject_unused(reader);
         Self {
@@ -84,6 +85,7 @@ impl DevSettings {
                 true => NodeKeys::mode(reader),
                 false => Mode::Development,
             },
+            document: reader.text("document").map(PathBuf::from),
             restart: keys.restart,
             passed: passed(reader),
             warnings: reader.sources.source_warnings.clone(),
@@ -93,7 +95,7 @@ impl DevSettings {
 
 /// Whether `dev` accepts this key and passes it to its nodes.
 pub(crate) fn is_passed(flag: &str) -> bool {
-    PASSED.contains(&flag) || matches!(Key::known(flag).section, Section::Cluster | Section::Engine)
+    PASSED.contains(&flag) || Key::known(flag).section == Section::Engine
 }
 
 fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
@@ -103,7 +105,7 @@ fn passed(reader: &Reader) -> Vec<(&'static str, String)> {
         .collect()
 }
 
-/// Rejects the settings that would have no effect, such as a policy file.
+/// Rejects the settings that would have no effect, such as a certificate.
 fn reject_unused(reader: &mut Reader) {
     for flag in reader.given_keys(Section::Node) {
         if !is_passed(flag) && !OWN.contains(&flag) {

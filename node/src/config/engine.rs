@@ -16,7 +16,8 @@ impl ServeConfig {
             ping_interval: engine.ping_interval,
             ping_timeout: engine.ping_timeout,
             connect_timeout: engine.connect_timeout,
-            max_payload: self.cluster.event_bytes_max as usize + limits::MESSAGE_FRAMING_BYTES,
+            // After the node has joined, the cluster's `event_bytes_max` replaces this value.
+            max_payload: limits::MAX_PAYLOAD_BYTES,
             outbox: OutboxLimits {
                 bytes_max: engine.outbox_bytes_max,
                 frames_max: engine.outbox_frames_max,

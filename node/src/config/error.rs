@@ -16,6 +16,8 @@ pub enum Origin {
     Default,
     /// The TOML file.
     File(PathBuf),
+    /// A line of the cluster's document.
+    Document(PathBuf, usize),
     /// An environment variable.
     Variable(String),
     /// A flag on the command line, without its dashes.
@@ -29,6 +31,7 @@ impl fmt::Display for Origin {
         match self {
             Self::Default => f.write_str("default"),
             Self::File(path) => write!(f, "file {}", path.display()),
+            Self::Document(path, line) => write!(f, "{}, line {line}", path.display()),
             Self::Variable(name) => write!(f, "variable {name}"),
             Self::Flag(name) => write!(f, "flag --{name}"),
             Self::Application => f.write_str("set by the application"),
@@ -39,7 +42,7 @@ impl fmt::Display for Origin {
 /// One configuration error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError {
-    /// Full name of the key, for example `cluster.retention`.
+    /// Full name of the key, for example `engine.parser`.
     pub key: String,
     /// The source of the invalid value, or `None` if the key is missing.
     pub origin: Option<Origin>,

@@ -1,4 +1,4 @@
-//! Parses `jwt-issuers` and `jwt-jwks-urls`.
+//! Parses `jwt_issuers` and `jwt_jwks_urls`.
 
 use http::Uri;
 use roomcast_platform::https::is_http;
@@ -11,8 +11,8 @@ use crate::auth::tokens::{JwksUrl, is_safe_source};
 
 const ISSUERS_FORM: &str = "URLs separated by commas, each exactly equal to the `iss` claim of \
     its tokens (a trailing slash matters), for example https://acme.eu.auth0.com/; an issuer that \
-    is not an HTTPS URL needs jwt-jwks-urls";
-const JWKS_FORM: &str = "the URL of the key set if jwt-issuers has one issuer, or ISSUER=URL \
+    is not an HTTPS URL needs jwt_jwks_urls";
+const JWKS_FORM: &str = "the URL of the key set if jwt_issuers has one issuer, or ISSUER=URL \
     pairs separated by commas";
 
 /// Reads the issuers and their key set URLs, which are validated together.
@@ -64,7 +64,7 @@ fn jwks_urls(text: &str, issuers: &[&str]) -> Result<Vec<JwksUrl>, Invalid> {
             (None, _) => return reject(format!("has `{item}` without an issuer")),
         };
         if !issuers.contains(&issuer) {
-            return reject(format!("has `{issuer}`, which is not in jwt-issuers"));
+            return reject(format!("has `{issuer}`, which is not in jwt_issuers"));
         }
         if all.iter().any(|known| known.issuer == issuer) {
             return reject(format!("has two URLs for `{issuer}`"));

@@ -1,39 +1,43 @@
 //! Reads the settings for verifying client tokens (JWT).
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::document::Bundle;
 use super::error::Invalid;
 use super::keys::JwtKeys;
 use super::reader::Reader;
 use super::{issuers, pairs};
-use crate::auth::jwt::Expected;
-use crate::auth::tokens::{
-    IdentityPrefixes, JwtSettings, TokenCookie, check_key_file, jwt_signing_secret,
-};
+use crate::auth::jwt::{Expected, Keys};
+use crate::auth::tokens::{IdentityPrefixes, JwtSettings, TokenCookie};
 
 /// A revocation must outlast every token, and the log stores it for at most 366 days.
-pub(super) const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
+pub(crate) const LIFETIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 /// The settings that name the keys of client tokens.
 pub(super) const SOURCES: [&str; 3] = ["jwt-issuers", "jwt-secret-file", "jwt-key-file"];
 pub(super) const AUDIENCE_FORM: &str = "the `aud` claim of the tokens, or CLAIM=VALUE if the \
     provider uses another claim, for example rooms.acme.example or \
     azp=https://app.acme.example";
+const SECRET_FORM: &str = "a file with one secret of at least 32 bytes per line; to create one: \
+    openssl rand -hex 32";
+const KEY_FORM: &str = "a file with public keys, as PEM (BEGIN PUBLIC KEY) or JWKS";
 
 impl JwtSettings {
-    pub(super) fn read(reader: &mut Reader) -> Self {
+    pub(super) fn read(reader: &mut Reader, bundle: &Bundle) -> Self {
         let keys = JwtKeys::read(reader);
         let (issuers, jwks_urls) = issuers::read(reader, &keys);
         let prefixes = keys.identity_prefixes.as_deref();
+        let secrets = ("jwt-secret-file", keys.secret_file);
+        let public = ("jwt-key-file", keys.key_file);
         let config = Self {
             identity_prefixes: identity_prefixes(reader, prefixes, &issuers),
             issuers,
             jwks_urls,
             identity_claim: keys.identity_claim,
             audience: keys.audience,
-            secret_file: keys.secret_file,
-            key_file: keys.key_file,
+            secrets: (bundle.parse(reader, secrets, SECRET_FORM, Keys::secrets)).map(Arc::new),
+            public: (bundle.parse(reader, public, KEY_FORM, Keys::public)).map(Arc::new),
             cookie: keys.cookie.map(|name| TokenCookie { name }),
             lifetime_max: keys.lifetime_max,
         };
@@ -52,22 +56,14 @@ impl JwtSettings {
         ] {
             if is_given {
                 let problem = "is set, but token verification is not configured".to_owned();
-                let expected = format!("{} as well", SOURCES.join(", or "));
+                let expected = format!("{} as well", SOURCES.join(", or ").replace('-', "_"));
                 reader.reject_conflict(flag, &SOURCES, (problem, expected));
             }
         }
     }
 }
 
-pub(super) fn secret_file(path: &str) -> Result<PathBuf, Invalid> {
-    jwt_signing_secret(Path::new(path)).map(|_| PathBuf::from(path))
-}
-
-pub(super) fn key_file(path: &str) -> Result<PathBuf, Invalid> {
-    check_key_file(Path::new(path)).map(|()| PathBuf::from(path))
-}
-
-pub(super) fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
+pub(crate) fn audience(text: &str) -> Result<Vec<Expected>, Invalid> {
     let items: Vec<_> = pairs::items(text).map(expected).collect();
     let is_whole = |item: &Expected| !item.claim.is_empty() && !item.value.is_empty();
     match !items.is_empty() && items.iter().all(is_whole) {
@@ -117,13 +113,14 @@ fn identity_prefixes(
     issuers: &[String],
 ) -> IdentityPrefixes {
     const KEY: &str = "jwt-identity-prefixes";
+    const NAME: &str = "jwt_identity_prefixes";
     const FORM: &str = "ISSUER=PREFIX for each issuer; a prefix may be empty, and issuers with \
         equal prefixes share their users";
     let parse = |text: &str| {
         let mut all = BTreeMap::new();
         for (issuer, prefix) in pairs::split(text, "a prefix", FORM)? {
             let problem = match issuers.iter().any(|known| known == issuer) {
-                false => "which is not in jwt-issuers",
+                false => "which is not in jwt_issuers",
                 true if all.insert(issuer.to_owned(), prefix.to_owned()).is_none() => continue,
                 true => "which has a prefix already",
             };
@@ -135,12 +132,12 @@ fn identity_prefixes(
     let lacking = issuers.iter().find(|issuer| !all.contains_key(*issuer));
     if let Some(issuer) = lacking.filter(|_| issuers.len() > 1) {
         let problem = format!(
-            "has several issuers, whose users could have equal names, and {KEY} lacks `{issuer}`"
+            "has several issuers, whose users could have equal names, and {NAME} lacks `{issuer}`"
         );
         reader.reject_conflict(
             "jwt-issuers",
             &[KEY],
-            (problem, format!("{KEY} with {FORM}")),
+            (problem, format!("{NAME} with {FORM}")),
         );
     }
     IdentityPrefixes(all)

@@ -10,9 +10,8 @@ use super::syntax::{Rule, Unset};
 pub(crate) enum Section {
     /// The top level: settings of this node only.
     Node,
-    /// `[cluster]`: proposed to the replicated settings, never used directly
-    /// (docs/internals/design.md, "Settings").
-    Cluster,
+    /// The top of the cluster's document. A node's own configuration cannot have such a key.
+    Document,
     /// `[engine]`: this node's client connections.
     Engine,
     /// `[dev]`: `roomcast dev` only.
@@ -23,14 +22,14 @@ pub(crate) enum Section {
 }
 
 impl Section {
-    /// The sections that users see, in the order of `--help`.
-    pub(crate) const ALL: [Self; 4] = [Self::Node, Self::Cluster, Self::Engine, Self::Dev];
+    /// The sections that users see, in the order of the reference page.
+    #[cfg(test)]
+    pub(crate) const ALL: [Self; 4] = [Self::Document, Self::Node, Self::Engine, Self::Dev];
 
     /// Name of the TOML table; empty for the top level.
     pub(crate) const fn table(self) -> &'static str {
         match self {
-            Self::Node | Self::Test => "",
-            Self::Cluster => "cluster",
+            Self::Node | Self::Document | Self::Test => "",
             Self::Engine => "engine",
             Self::Dev => "dev",
         }
@@ -40,7 +39,7 @@ impl Section {
     pub(crate) const fn heading(self) -> &'static str {
         match self {
             Self::Node | Self::Test => "This node",
-            Self::Cluster => "Cluster settings (a change on any node applies to the whole cluster)",
+            Self::Document => "The cluster's document",
             Self::Engine => "Client connections on this node",
             Self::Dev => "Development cluster",
         }
@@ -108,7 +107,7 @@ impl Key {
         self.flag.replace('-', "_")
     }
 
-    /// The key's full name in messages, for example `cluster.retention`.
+    /// The key's full name in messages, for example `engine.parser`.
     pub(crate) fn path(&self) -> String {
         match self.section.table() {
             "" => self.name(),
@@ -118,7 +117,7 @@ impl Key {
 
     /// Whether the key has a flag. Every user of a machine can read a command line.
     pub(crate) fn has_flag(&self) -> bool {
-        self.flag != "secret" && self.section != Section::Test
+        self.flag != "secret" && ![Section::Test, Section::Document].contains(&self.section)
     }
 
     /// Whether the value names a file or a directory.

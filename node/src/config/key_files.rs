@@ -1,4 +1,4 @@
-//! Finds the ignored parts of files with keys and certificates, and private keys that all users
+//! Finds the ignored parts of files with certificates, and private keys that all users
 //! can read. Bundles have such parts on purpose, and a container has only one user.
 //!
 //! The configuration holds only the paths of these files, so each search reads them. It skips an
@@ -11,7 +11,6 @@ use roomcast_platform::files::{pem, read_limited};
 
 use super::ServeConfig;
 use super::warnings::Warning;
-use crate::auth::tokens::jwt_public_keys;
 
 /// The labels of PEM blocks that hold certificates in a form that the node does not read.
 const IGNORED_LABELS: [&str; 3] = ["TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
@@ -24,12 +23,11 @@ type FindMistakes = fn(&'static str, &Path) -> Option<Vec<Warning>>;
 pub(crate) struct KeyFiles(Vec<(&'static str, PathBuf, FindMistakes)>);
 
 impl KeyFiles {
-    pub(crate) fn of(ServeConfig { jwt, tls, .. }: &ServeConfig) -> Self {
+    pub(crate) fn of(ServeConfig { tls, .. }: &ServeConfig) -> Self {
         let mut all = Vec::new();
         let mut add = |flag, path: Option<&PathBuf>, find: FindMistakes| {
             all.extend(path.map(|path| (flag, path.clone(), find)));
         };
-        add("jwt-key-file", jwt.key_file.as_ref(), in_public_keys);
         let client = tls.client_port.as_ref();
         let api = tls.api_port.as_ref();
         for (certificate_flag, key_flag, files) in [
@@ -55,12 +53,6 @@ impl KeyFiles {
         let found = files.filter_map(|(flag, path, find)| find(flag, path));
         found.flatten().collect()
     }
-}
-
-fn in_public_keys(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {
-    let problems = jwt_public_keys(path).ok()?.warnings.into_iter();
-    let warning = |problem| Warning::new(flag, problem, "only public keys that verify tokens");
-    Some(problems.map(warning).collect())
 }
 
 fn in_certificates(flag: &'static str, path: &Path) -> Option<Vec<Warning>> {

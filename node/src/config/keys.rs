@@ -1,6 +1,7 @@
 //! The table of settings. Each row defines one setting: its section, its flag, its field, its
 //! syntax with its range and default, and its help. The variable, the file key, `--help`, the
-//! reference page and the chart's schema follow from the row.
+//! reference page and the chart's schema follow from the row. A row of the cluster's document has
+//! no flag and no variable.
 //!
 //! The rows are grouped into structs. `ServeConfig` holds each `…Section` as it is. A `…Keys`
 //! struct has values that depend on each other, and the module of its subject combines them.
@@ -24,9 +25,9 @@ use super::node_id::node_id;
 use super::overrides::{NamespaceRetentions, RETENTION};
 use super::syntax::{choice, count, custom, size, switch, text, time};
 use super::{
-    ApiOpen, ApiTokens, CorsOrigins, CountedAddresses, ForwardedHeader, Member, Mode,
-    NamespacePattern, Permissions, Policy, Role, TrustedProxies, Webhook, backends, cluster, dev,
-    http, identity, jwt, listen, node, observing, rates, room_rules, tls, webhooks,
+    ApiOpen, BackendOwners, CorsOrigins, CountedAddresses, ForwardedHeader, Member, Mode, Role,
+    TrustedProxies, Webhook, cluster, dev, http, identity, jwt, listen, node, observing, rates,
+    room_rules, tls, webhooks,
 };
 use crate::auth::jwt::Expected;
 
@@ -57,9 +58,12 @@ table! {
             time(SECOND..=366 * DAY).optional(),
             "Raise an alert if the last good backup is older than this, for example 26h for daily \
              backups [default: no alert]";
-        Node "policy-file" => policy: Option<(PathBuf, Permissions)> =
-            custom("FILE", node::policy_file).optional(),
-            "File with the built-in handler's room permissions (docs/guides/permissions.md)";
+        Node "document" => document: Option<PathBuf> = text("FILE").map(PathBuf::from).optional(),
+            "The cluster's document, which a single node applies at its start and after each \
+             change. With several nodes, run `roomcast apply` instead";
+        Node "create" => creates: bool = switch().default("off"),
+            "Whether a single node creates a cluster if its data directory is empty. Use it only \
+             for the first start, so that a missing disk is noticed";
     }
 
     /// Which node this is, and how it discovers its cluster.
@@ -119,6 +123,9 @@ table! {
             "PEM certificate chain for the API port. With it, the API port requires TLS";
         Node "api-tls-key-file" => api_key: Option<PathBuf> = tls::key_file().optional(),
             "Private key for --api-tls-cert-file. Both files are reloaded when they change";
+        Node "derived-tls" => is_derived: bool = switch().default("off"),
+            "Whether a client or API port without certificate files uses TLS with a certificate \
+             that is derived from the secret. `roomcast ca` prints its CA";
         Node "outgoing-ca-file" => outgoing_ca_file: Option<PathBuf> = tls::ca_file().optional(),
             "PEM file with CAs to trust for identity providers, webhooks and the trace collector, \
              in addition to the system's CAs";
@@ -152,10 +159,6 @@ table! {
     /// Access to the API port.
     #[derive(Debug, Clone, PartialEq, Eq)]
     ApiSection {
-        Node "api-token-file" => tokens: Option<ApiTokens> =
-            custom("FILE", ApiTokens::read).optional(),
-            "File with the tokens for the API port, each on a line NAME SCOPES TOKEN [default: no \
-             tokens, so production serves only the status and commands, on loopback]";
         Node "api-open" => open: ApiOpen =
             custom("WHAT,…", ApiOpen::parse).default("metrics,openapi"),
             "API endpoints that need no token: none, or a list of metrics and openapi";
@@ -163,36 +166,34 @@ table! {
 
     /// The verification of client tokens.
     JwtKeys {
-        Node "jwt-issuers" => issuers: Option<String> = text("URL,…").optional(),
+        Document "jwt-issuers" => issuers: Option<String> = text("URL,…").optional(),
             "Identity providers whose client tokens are accepted. Their keys are fetched through \
              OpenID discovery";
-        Node "jwt-jwks-urls" => jwks_urls: Option<String> = text("[ISSUER=]URL,…").optional(),
+        Document "jwt-jwks-urls" => jwks_urls: Option<String> = text("[ISSUER=]URL,…").optional(),
             "URL of an issuer's key set (JWKS), which replaces OpenID discovery. It needs HTTPS, \
              except on loopback. With several issuers, write ISSUER=URL";
-        Node "jwt-identity-claim" => identity_claim: String =
+        Document "jwt-identity-claim" => identity_claim: String =
             custom("CLAIM", jwt::identity_claim).default("sub"),
             "Claim of a client token that identifies the user. Its value is a string or an integer";
-        Node "jwt-identity-prefixes" => identity_prefixes: Option<String> =
+        Document "jwt-identity-prefixes" => identity_prefixes: Option<String> =
             text("ISSUER=PREFIX,…").optional(),
             "Text that precedes the identities of each issuer, so that equal names are different \
              users. Required with several issuers. A prefix may be empty";
-        Node "jwt-audience" => audience: Vec<Expected> =
+        Document "jwt-audience" => audience: Vec<Expected> =
             custom("AUDIENCE,…", jwt::audience).or_empty(),
             "Accepted audiences of client tokens: a value of the aud claim, or CLAIM=VALUE for \
              another claim. A token must match one of them. Required with any token key";
-        Node "jwt-secret-file" => secret_file: Option<PathBuf> =
-            custom("FILE", jwt::secret_file).optional(),
+        Document "jwt-secret-file" => secret_file: Option<String> = text("FILE").optional(),
             "File with the HS256 secrets that your server signs client tokens with, one per line. \
              Every listed secret is accepted";
-        Node "jwt-key-file" => key_file: Option<PathBuf> = custom("FILE", jwt::key_file).optional(),
+        Document "jwt-key-file" => key_file: Option<String> = text("FILE").optional(),
             "File with the public keys that verify client tokens, as PEM or JWKS";
-        Node "jwt-cookie" => cookie: Option<String> = custom("NAME", http::cookie).optional(),
+        Document "jwt-cookie" => cookie: Option<String> = custom("NAME", http::cookie).optional(),
             "Cookie that may carry the client token. It is accepted only from the same origin or \
-             from an origin listed in --cors-origins";
-        Node "jwt-lifetime-max" => lifetime_max: Duration =
+             from an origin listed in cors_origins";
+        Document "jwt-lifetime-max" => lifetime_max: Duration =
             time(SECOND..=jwt::LIFETIME_MAX).default("30d"),
-            "Longest lifetime of a client token, from iat to exp. A revocation lasts this long, so \
-             set it on every node";
+            "Longest lifetime of a client token, from iat to exp. A revocation lasts this long";
     }
 
     /// The proxies in front of the client port.
@@ -208,36 +209,24 @@ table! {
              name different clients";
     }
 
-    /// The namespaces that applications serve over HTTP.
+    /// The calls of this node to webhooks.
     #[derive(Debug, Clone, PartialEq, Eq)]
     WebhooksSection {
-        Node "webhooks" => hooks: Vec<Webhook> =
-            custom("NAMESPACE=URL,…", webhooks::hooks).or_empty(),
-            "Namespaces to serve through webhooks, each with its URL. A * in a namespace matches \
-             any characters";
-        Node "webhook-secret-file" => secret_file: Option<PathBuf> =
-            custom("FILE", webhooks::secret_file).optional(),
-            "File with the secrets that sign webhook requests, one per line, as whsec_BASE64. \
-             Webhooks require it in production";
         Node "webhook-deadline" => deadline: Duration =
             time(100 * MILLISECOND..=MINUTE).default("30s"),
             "Time limit for all webhook attempts for one connect or event, during which the client \
              waits. One attempt gets half of it";
     }
 
-    /// The namespaces that backends serve over a gRPC stream.
+    /// The calls of this node to backends.
     #[derive(Debug, Clone, PartialEq, Eq)]
     BackendsSection {
-        Node "backend-policies" => policies: Vec<(NamespacePattern, Policy)> =
-            custom("NS=POLICY,…", backends::policies).or_empty(),
-            "What a namespace does while no backend serves it: wait, refuse or builtin. Example: \
-             /chat=wait,/game-*=refuse,/lab=builtin [default: depends on --mode]";
         Node "backend-call-timeout" => call_timeout: Duration =
             time(SECOND..=10 * MINUTE).default("20s"),
             "Timeout for one call to a backend";
         Test "test-backend-wait" => wait: Duration =
             time(Duration::ZERO..=10 * SECOND).default("10s"),
-            "How long a client waits for a backend in a namespace with the policy wait";
+            "How long a client waits for a backend of its namespace";
     }
 
     /// The Socket.IO Admin UI.
@@ -249,80 +238,105 @@ table! {
              disabled]";
     }
 
-    /// The replicated settings that this node proposes. The state machine never reads them
-    /// from here (docs/internals/design.md, "Settings"). Their times are log time.
+    /// The callers and the applications that the document admits.
+    AccessKeys {
+        Document "api-token-file" => api_token_file: Option<String> = text("FILE").optional(),
+            "File with the tokens for the API port, each on a line NAME SCOPES TOKEN [default: no \
+             tokens, so production serves only the operator]";
+        Document "cors-origins" => cors_origins: Option<CorsOrigins> =
+            custom("ORIGIN,…", http::origins).optional(),
+            "Origins that may use long-polling from a browser (CORS): off, * or a list. \
+             Development mode serves only loopback and these origins and their hosts [default: \
+             loopback in development, off in production]";
+        Document "backends" => backends: BackendOwners =
+            custom("NAMESPACE=TOKENS,…", BackendOwners::parse).or_empty(),
+            "Namespaces that backends serve, each with the names of the API tokens that may do so, \
+             or embedded for a Rust application. Their clients always wait for such a backend";
+        Document "webhooks" => webhooks: Vec<Webhook> =
+            custom("NAMESPACE=URL,…", webhooks::hooks).or_empty(),
+            "Namespaces to serve through webhooks, each with its URL. A * in a namespace matches \
+             any characters";
+        Document "webhook-secret-file" => webhook_secret_file: Option<String> =
+            text("FILE").optional(),
+            "File with the secrets that sign webhook requests, one per line, as whsec_BASE64. \
+             Webhooks require it in production";
+    }
+
+    /// The settings of the state machine, which receives them with each version of the document.
+    /// Their times are log time.
     #[derive(Debug, Clone, PartialEq, Eq)]
     ClusterSection {
-        Cluster "retention" => retention: Duration = time(RETENTION).default("10m"),
+        Document "retention" => retention: Duration = time(RETENTION).default("10m"),
             "How long each namespace retains events";
-        Cluster "retention-by-namespace" => retention_by_namespace: NamespaceRetentions =
+        Document "retention-by-namespace" => retention_by_namespace: NamespaceRetentions =
             custom("NAME=TIME,…", NamespaceRetentions::parse).or_empty(),
             "Retention for specific namespaces, as PATTERN=RETENTION or PATTERN=RETENTION/MINIMUM, \
-             where MINIMUM is these namespaces' --retention-min. Example: /chat*=5m,/audit=7d";
-        Cluster "retention-by-room" => retention_by_room: Vec<RoomRetention> =
+             where MINIMUM is these namespaces' retention_min. Example: /chat*=5m,/audit=7d";
+        Document "retention-by-room" => retention_by_room: Vec<RoomRetention> =
             custom("NAMESPACE#ROOM=RULE,…", room_rules::parse).or_empty(),
             "Longer retention for specific rooms. RULE is a time, last:COUNT for each room's \
              newest events without a time limit, or TIME/last:COUNT. Example: \
              /#inbox:*=7d,/#gauge:*=last:1";
-        Cluster "retention-min" => retention_min: Option<Duration> =
+        Document "retention-min" => retention_min: Option<Duration> =
             time(RETENTION).or_off().default("off"),
             "Age from which an event is removed early if every session of its namespace has \
              acknowledged it. This saves space, but history then covers only this time";
-        Cluster "retention-grace" => retention_grace: Duration =
+        Document "retention-grace" => retention_grace: Duration =
             time(Duration::ZERO..=366 * DAY).or_off().map(Option::unwrap_or_default).default("3d"),
             "How long events stay stored after a shorter retention time or a removed rule has \
              hidden them, so that the change can be undone; 0s or off deletes them at once";
-        Cluster "retention-bytes" => retention_bytes: u64 =
+        Document "retention-bytes" => retention_bytes: u64 =
             size(1 << 10..=1 << 40).default("256MiB"),
             "Maximum size of the events retained per namespace, including their room names";
-        Cluster "retention-count" => retention_count: u64 =
+        Document "retention-count" => retention_count: u64 =
             count(1..=100_000_000).default(1_000_000),
             "Maximum number of events retained per namespace";
-        Cluster "resume-window" => resume_window: Duration = time(SECOND..=30 * DAY).default("2m"),
+        Document "resume-window" => resume_window: Duration = time(SECOND..=30 * DAY).default("2m"),
             "How long a disconnected session can be recovered";
-        Cluster "key-window" => key_window: Duration = time(SECOND..=DAY).default("5m"),
+        Document "key-window" => key_window: Duration = time(SECOND..=DAY).default("5m"),
             "How long an idempotency key is remembered";
-        Cluster "keys-max" => keys_max: u32 = count(1..=10_000_000).default(100_000),
+        Document "keys-max" => keys_max: u32 = count(1..=10_000_000).default(100_000),
             "Maximum number of idempotency keys per namespace, for the server and again for all \
              clients. The identity with the most keys loses its oldest first";
-        Cluster "event-bytes-max" => event_bytes_max: u32 =
+        Document "event-bytes-max" => event_bytes_max: u32 =
             size(1 << 10..=4_000_000).default("1MB"),
             "Maximum size of an event, including binary attachments. A message from a client may \
              be 64KiB larger";
-        Cluster "rooms-per-socket-max" => rooms_per_socket_max: u32 =
+        Document "rooms-per-socket-max" => rooms_per_socket_max: u32 =
             count(1..=100_000).default(2_000),
             "Maximum number of rooms that a socket can be in";
-        Cluster "namespaces-max" => namespaces_max: u32 = count(1..=1_000_000).default(10_000),
+        Document "namespaces-max" => namespaces_max: u32 = count(1..=1_000_000).default(10_000),
             "Maximum number of namespaces per Raft group. Beyond it, connecting to a new namespace \
              is rejected. The second half is reserved for identities that have few";
-        Cluster "subscriber-window" => subscriber_window: Duration =
+        Document "subscriber-window" => subscriber_window: Duration =
             time(SECOND..=365 * DAY).default("7d"),
             "How long a durable subscriber can stay disconnected before it expires";
-        Cluster "subscriber-events" => subscriber_events: u64 =
+        Document "subscriber-events" => subscriber_events: u64 =
             count(1..=100_000_000).default(10_000),
             "Maximum number of events retained for one durable subscriber beyond the namespace's \
              retention";
-        Cluster "subscriber-bytes" => subscriber_bytes: u64 =
+        Document "subscriber-bytes" => subscriber_bytes: u64 =
             size(1 << 10..=1 << 40).default("64MiB"),
             "Maximum size of the events retained for one durable subscriber. A subscriber that \
              needs more expires";
-        Cluster "subscribers-max" => subscribers_max: u32 = count(1..=100_000).default(1_000),
+        Document "subscribers-max" => subscribers_max: u32 = count(1..=100_000).default(1_000),
             "Maximum number of durable subscribers per namespace. Further subscribers are \
              rejected. The second half is reserved for identities that have few";
-        Cluster "sessions-per-identity-max" => sessions_per_identity_max: u32 =
+        Document "sessions-per-identity-max" => sessions_per_identity_max: u32 =
             count(0..=1_000).default(0),
             "Maximum number of sessions per identity and namespace, across the cluster; 0 means \
              unlimited";
-        Cluster "sessions-per-identity-policy" => sessions_per_identity_policy: CrowdPolicy =
+        Document "sessions-per-identity-policy" => sessions_per_identity_policy: CrowdPolicy =
             choice("policy", cluster::CROWD_POLICIES).default("oldest-out"),
-            "What happens beyond --sessions-per-identity-max: oldest-out ends the oldest session, \
+            "What happens beyond sessions_per_identity_max: oldest-out ends the oldest session, \
              refuse rejects the new one";
-        Cluster "lifecycle-records" => lifecycle_records: u32 =
+        Document "lifecycle-records" => lifecycle_records: u32 =
             count(0..=1_000_000).default(50_000),
             "Number of lifecycle records (connects, joins, leaves and so on) that each Raft group \
              retains for stream consumers; 0 disables them";
-        Cluster "lease" => lease: Duration = time(SECOND..=MINUTE).default("5s"),
-            "How long an unresponsive node keeps its sessions before they count as disconnected";
+        Document "lease" => lease: Duration = time(SECOND..=MINUTE).default("5s"),
+            "How long an unresponsive node keeps its sessions before they count as disconnected. \
+             A peer_round_trip above its default lengthens the default";
     }
 
     /// This node's Engine.IO sessions.
@@ -367,11 +381,6 @@ table! {
         Engine "path" => path: String = custom("PATH", http::path).default("/socket.io/"),
             "Path prefix of Socket.IO requests (Socket.IO's path option). Without its last slash, \
              requests may omit that slash too (Socket.IO's addTrailingSlash)";
-        Engine "cors-origins" => cors_origins: Option<CorsOrigins> =
-            custom("ORIGIN,…", http::origins).optional(),
-            "Origins that may use long-polling from a browser (CORS): off, * or a list. \
-             Development mode serves only loopback and these origins and their hosts [default: \
-             loopback in development, off in production]";
         Engine "cookie" => cookie: Option<String> = custom("NAME", http::cookie).optional(),
             "Name of a cookie that carries the session ID in the response to a long-polling \
              handshake [default: no cookie]";

@@ -8,12 +8,14 @@
 //! - `variables`: detects misspelled `ROOMCAST_*` variables.
 //! - `reader`: parses texts into typed values and collects the errors.
 //! - `error`: the error types.
-//! - `mistakes`: the errors that span several settings.
+//! - `document`: the cluster's document, which has what must be equal on all nodes.
+//! - `derived`: caches a value that is computed from the document in effect.
 //! - `warnings`, `key_files`: remarks about settings and key files that can be intended.
 //! - `sites`: the origins and hosts that a port without credentials serves.
-//! - `access`: the digests by which nodes compare their access settings.
+//! - `digests`: compares a configuration with that of a running node.
 //! - `pairs`, `parse`: parsers for lists, durations and sizes.
 //! - `node`, `dev`, `offline`: the configurations of `serve`, `dev`, `restore` and `recover`.
+//! - `operator`: the part of a node's configuration that an operator's commands read.
 //! - `mode`, `role`, `node_id`, `identity`: what the node is, and how it discovers its cluster.
 //! - `cluster`, `overrides`, `room_rules`: the replicated settings.
 //! - `listen`, `tls`: the ports' addresses and certificates, and the cluster secret.
@@ -26,11 +28,13 @@
 //! Validation runs before any port or data directory is opened, and reports all errors at once.
 //! CONTRIBUTING.md explains how to add a setting.
 
-mod access;
 mod api;
 mod backends;
 mod cluster;
+mod derived;
 mod dev;
+mod digests;
+pub(crate) mod document;
 mod engine;
 mod error;
 mod http;
@@ -41,12 +45,12 @@ mod key;
 mod key_files;
 mod keys;
 mod listen;
-mod mistakes;
 mod mode;
 mod node;
 mod node_id;
 mod observing;
 mod offline;
+mod operator;
 mod overrides;
 mod pairs;
 pub(crate) mod parse;
@@ -69,20 +73,24 @@ mod warnings;
 mod webhooks;
 
 pub(crate) use api::ApiOpen;
-pub(crate) use backends::Policy;
+pub(crate) use backends::BackendOwners;
+pub(crate) use derived::Derived;
 pub(crate) use dev::{DEV_DATA_DIR, DevSettings, is_passed};
+pub(crate) use digests::SettingDigests;
+pub(crate) use document::{Bundle, Document, DocumentSource, LiveDocument, Losses};
 pub use error::{ConfigError, ConfigErrors, Origin};
 pub(crate) use http::{CLIENT_BUNDLE_FILES, CorsOrigins};
 pub(crate) use identity::Member;
 pub(crate) use identity::NodeIdentity;
-pub(crate) use jwt::identity_claim;
+pub(crate) use jwt::{LIFETIME_MAX, audience, identity_claim};
 pub(crate) use key::{FILE_KEY, Key, Section};
 pub(crate) use key_files::KeyFiles;
-pub(crate) use keys::{BackendsSection, HttpSection, KEYS, RatesSection, WebhooksSection};
+pub(crate) use keys::{BackendsSection, KEYS, RatesSection};
 pub(crate) use listen::{host_port, is_public};
 pub(crate) use mode::Mode;
 pub use node::ServeConfig;
 pub(crate) use offline::RecoverSettings;
+pub(crate) use operator::OperatorSettings;
 pub(crate) use proxies::ForwardedHeader;
 pub(crate) use proxies::TrustedProxies;
 pub(crate) use rates::CountedAddresses;
@@ -97,7 +105,6 @@ pub(crate) use tokens::ApiTokens;
 pub(crate) use tokens::Principal;
 pub(crate) use variables::variable_warnings;
 pub(crate) use warnings::Warning;
-pub(crate) use webhooks::secrets as webhook_secrets;
 pub(crate) use webhooks::{Webhook, WebhookSecret};
 
 pub(crate) use crate::auth::policy::Permissions;

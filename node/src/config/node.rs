@@ -5,15 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use roomcast_engine::wire::WireOptions;
-use roomcast_types::limits;
 
+use super::document::{Document, DocumentSource};
 use super::engine::wire_options;
 use super::error::{ConfigErrors, Invalid};
 use super::identity::NodeIdentity;
-use super::key::Section;
 use super::keys::{
-    ApiSection, BackendsSection, ClusterSection, EngineSection, HttpSection, ListenSection,
-    NodeKeys, ObservingSection, RaftSection, RatesSection, WebhooksSection,
+    ApiSection, BackendsSection, EngineSection, HttpSection, ListenSection, NodeKeys,
+    ObservingSection, RaftSection, RatesSection, WebhooksSection,
 };
 use super::mode::Mode;
 use super::proxies::TrustedProxies;
@@ -21,14 +20,13 @@ use super::reader::Reader;
 use super::role::Role;
 use super::sources::Sources;
 use super::tls::TlsSection;
-use crate::auth::policy::Permissions;
-use crate::auth::tokens::JwtSettings;
 
 /// The validated configuration of one node.
 ///
 /// [`serve_config`](crate::serve_config) reads it from flags, variables and a file. Code gives a
 /// setting by the name and the syntax that `docs/reference/configuration.md` lists, without a
-/// section: `retention` and `1h`, for example.
+/// section: `sessions_max` and `5000`, for example. What all nodes share is in the cluster's
+/// document instead; see [`ServeConfig::with_document`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServeConfig {
     pub(crate) mode: Mode,
@@ -39,29 +37,25 @@ pub struct ServeConfig {
     pub(crate) memory_limit: Option<u64>,
     /// The age at which the last good backup is overdue.
     pub(crate) backup_max_age: Option<Duration>,
-    /// The room permissions of the built-in handler. The file is reloaded when it changes.
-    pub(crate) policy_file: Option<PathBuf>,
+    /// The document that a single node applies itself.
+    pub(crate) document: Option<DocumentSource>,
+    /// Whether `create` is set. See [`Self::may_create`].
+    pub(crate) creates: bool,
     pub(crate) identity: NodeIdentity,
     pub(crate) listen: ListenSection,
     pub(crate) raft: RaftSection,
-    pub(crate) cluster: ClusterSection,
-    /// The flags of the `[cluster]` keys that were set explicitly. Defaults are not proposed.
-    pub(crate) cluster_given: Vec<&'static str>,
     pub(crate) engine: EngineSection,
     pub(crate) wire: WireOptions,
     pub(crate) http: HttpSection,
     pub(crate) trusted_proxies: TrustedProxies,
     pub(crate) rates: RatesSection,
     pub(crate) tls: TlsSection,
-    pub(crate) jwt: JwtSettings,
     pub(crate) api: ApiSection,
     pub(crate) backends: BackendsSection,
     pub(crate) webhooks: WebhooksSection,
     pub(crate) observing: ObservingSection,
     /// The texts that were read. [`Self::with`] reads them again.
     pub(super) sources: Sources,
-    /// The data directory, if it was missing and the configuration file is in another directory.
-    pub(crate) new_data_dir: Option<PathBuf>,
 }
 
 impl ServeConfig {
@@ -100,7 +94,7 @@ impl ServeConfig {
     ///
     /// ```
     /// let config = roomcast::ServeConfig::single_node("chat-data")
-    ///     .with([("client_addr", "127.0.0.1:3000"), ("retention", "1h")])?;
+    ///     .with([("client_addr", "127.0.0.1:3000"), ("sessions_max", "5000")])?;
     /// # Ok::<(), roomcast::config::ConfigErrors>(())
     /// ```
     ///
@@ -115,7 +109,31 @@ impl ServeConfig {
         if new.sources.get("data-dir") == self.sources.get("data-dir") {
             new.identity.data_dir = self.identity.data_dir;
         }
+        if let (None, Some(DocumentSource::Text(text))) = (&new.document, self.document) {
+            return new.with_document(text);
+        }
         Ok(new)
+    }
+
+    /// Gives a single node the text of its document, which it applies at its start. Paths in it are
+    /// relative to the working directory. A cluster of several nodes needs `roomcast apply`.
+    ///
+    /// ```
+    /// let config = roomcast::ServeConfig::single_node("chat-data")
+    ///     .with_document("retention = '1h'")?;
+    /// # Ok::<(), roomcast::config::ConfigErrors>(())
+    /// ```
+    ///
+    /// # Errors
+    /// Returns all errors of the document at once.
+    pub fn with_document(mut self, text: impl Into<String>) -> Result<Self, ConfigErrors> {
+        Reader::check(self.sources.clone(), |reader| {
+            self.reject_unless_alone(reader, "document");
+        })?;
+        let source = DocumentSource::Text(text.into());
+        Document::check(&source.read(self.mode)?)?;
+        self.document = Some(source);
+        Ok(self)
     }
 
     fn check_with<'a>(
@@ -136,21 +154,26 @@ impl ServeConfig {
         Reader::check(sources, Self::read)
     }
 
-    /// Whether `new` changes anything other than cluster settings, which need no restart.
-    pub(crate) fn needs_restart_for(&self, new: &Self) -> bool {
-        let mut present = Self {
-            cluster: new.cluster.clone(),
-            cluster_given: new.cluster_given.clone(),
-            sources: new.sources.clone(),
-            new_data_dir: new.new_data_dir.clone(),
-            ..self.clone()
+    /// Whether the configuration names no other node.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.role != Role::Gateway && self.identity.is_alone()
+    }
+
+    /// Whether this node creates a cluster on an empty disk without `roomcast apply --create`.
+    pub(crate) fn may_create(&self) -> bool {
+        self.creates || (self.mode == Mode::Development && self.is_alone())
+    }
+
+    /// The keys that a restart would change, because the configuration file has changed. Blocks.
+    ///
+    /// # Errors
+    /// The errors that would prevent that restart.
+    pub(crate) fn changed_on_disk(&self) -> Result<Vec<String>, ConfigErrors> {
+        let Some((sources, changed)) = self.sources.read_again() else {
+            return Ok(Vec::new());
         };
-        // This file is reloaded automatically.
-        let file = |config: &Self| config.api.tokens.as_ref()?.file().map(str::to_owned);
-        if file(self) == file(new) && file(self).is_some() {
-            present.api.tokens.clone_from(&new.api.tokens);
-        }
-        present != *new
+        Self::check(sources)?;
+        Ok(changed.iter().map(|key| key.path()).collect())
     }
 
     /// The default of every setting. The node is a gateway, which needs no directory.
@@ -161,24 +184,21 @@ impl ServeConfig {
 
     fn read(reader: &mut Reader) -> Self {
         let node = NodeKeys::read(reader);
-        let (policy_file, permissions) = node.policy.unzip();
         let listen = ListenSection::read(reader);
         let engine = EngineSection::read(reader);
-        let mut config = Self {
+        let config = Self {
             mode: node.mode,
             role: node.role,
             zone: node.zone,
             memory_limit: node.memory_limit,
             backup_max_age: node.backup_max_age,
-            policy_file,
+            document: node.document.map(DocumentSource::File),
+            creates: node.creates,
             identity: NodeIdentity::read(reader, node.role, listen.peer),
             listen,
             raft: RaftSection::read(reader),
-            cluster: ClusterSection::read(reader),
-            cluster_given: reader.given_keys(Section::Cluster),
             wire: wire_options(reader, engine.parser),
             engine,
-            jwt: JwtSettings::read(reader),
             http: HttpSection::read(reader),
             trusted_proxies: TrustedProxies::read(reader),
             rates: RatesSection::read(reader),
@@ -188,61 +208,23 @@ impl ServeConfig {
             webhooks: WebhooksSection::read(reader),
             observing: ObservingSection::read(reader),
             sources: reader.sources.clone(),
-            new_data_dir: reader.sources.new_data_dir_in_working_directory(),
         };
-        config.extend_default_lease();
         config.listen.reject_equal_ports(reader);
-        config.api.reject_locked_endpoints(reader);
-        config.webhooks.reject_unsigned(reader, config.mode);
-        if let Some(permissions) = &permissions
-            && let Err(invalid) = config.check_policy(permissions)
-        {
-            let others = ["mode", "jwt-issuers", "jwt-secret-file", "jwt-key-file"];
-            reader.reject_conflict("policy-file", &others, invalid);
+        if config.document.is_some() {
+            config.reject_unless_alone(reader, "document");
         }
-        config.reject_mistakes(reader);
+        if config.creates {
+            config.reject_unless_alone(reader, "create");
+        }
         config
     }
 
-    /// The lease must outlast a failover, which takes about ten round trips longer between distant
-    /// nodes. It is proposed like a given setting, because a node and the leader that detaches it
-    /// must use the same length. A gateway's distance does not lengthen failovers.
-    fn extend_default_lease(&mut self) {
-        let excess = self
-            .raft
-            .peer_round_trip
-            .saturating_sub(limits::REGIONAL_ROUND_TRIP);
-        let is_given = self.cluster_given.contains(&"lease");
-        if !excess.is_zero() && !is_given && self.role != Role::Gateway {
-            self.cluster.lease += excess * 10;
-            self.cluster_given.push("lease");
-        }
-    }
-
-    /// Rejects a policy that admits no client. Without token verification, all clients are guests.
-    pub(crate) fn check_policy(&self, permissions: &Permissions) -> Result<(), Invalid> {
-        let is_for_tokens = self.jwt.is_given() || self.mode == Mode::Development;
-        let mut namespaces = permissions.namespaces();
-        if is_for_tokens || namespaces.any(|name| permissions.takes_guests(name)) {
-            return Ok(());
-        }
-        let problem = "allows no guests and token verification is not configured, so no client \
-            could connect";
-        let expected =
-            "jwt-issuers, jwt-secret-file or jwt-key-file, or a guests table in the policy";
-        Err((problem.to_owned(), expected.to_owned()))
-    }
-}
-
-/// Reads the policy file only to validate it. The node reads it again when it starts.
-pub(super) fn policy_file(text: &str) -> Result<(PathBuf, Permissions), Invalid> {
-    let path = PathBuf::from(text);
-    match Permissions::read(&path) {
-        Ok(permissions) => Ok((path, permissions)),
-        Err(problem) => {
-            let expected = "a file with a table per namespace, such as [\"/\"], and a line per \
-                room, such as \"lobby\" = \"join publish history\"";
-            Err((format!("`{text}` {problem}"), expected.to_owned()))
+    /// With several nodes, each restart would impose that node's file on the cluster.
+    fn reject_unless_alone(&self, reader: &mut Reader, flag: &'static str) {
+        if !self.is_alone() {
+            let problem = "is only for a single node".to_owned();
+            let expected = "no value, and `roomcast apply --create` once the nodes run".to_owned();
+            reader.reject_conflict(flag, &["seeds", "initial-cluster"], (problem, expected));
         }
     }
 }

@@ -1,12 +1,17 @@
-//! The settings that no longer exist. Each is an error that says what applies instead, because
-//! ignoring it would silently change a node's behaviour.
+//! The settings that a node no longer has. Each is an error that says what applies instead,
+//! because ignoring it would silently change a node's behaviour.
 
 use super::error::{ConfigError, Origin};
+use super::key::{Key, Section};
 
 const SECRET: &str = "the nodes authenticate each other with `secret`";
 
 /// The name of each setting, and what applies instead.
 pub(super) const REMOVED: &[(&str, &str)] = &[
+    (
+        "backend_policies",
+        "name each namespace's owner in `backends` of the cluster's document, cluster.toml",
+    ),
     ("backend_wait", "clients wait for a backend for 10s"),
     (
         "connects_per_connection",
@@ -27,6 +32,10 @@ pub(super) const REMOVED: &[(&str, &str)] = &[
     ("peer_tls_ca_file", SECRET),
     ("peer_tls_cert_file", SECRET),
     ("peer_tls_key_file", SECRET),
+    (
+        "policy_file",
+        "append the policy's tables to the cluster's document, cluster.toml",
+    ),
     ("room_name_bytes_max", "a cluster keeps its stored limit"),
     ("snapshot_every_entries", "nodes schedule their snapshots"),
     ("strict", "a recognized mistake is always an error"),
@@ -41,19 +50,24 @@ pub(super) const REMOVED: &[(&str, &str)] = &[
     ),
 ];
 
-/// What applies instead of the setting `name`, if it was removed.
-pub(crate) fn replacement(name: &str) -> Option<&'static str> {
+/// Why a node has no setting `name`, as the end of a sentence that starts with it.
+pub(crate) fn replacement(name: &str) -> Option<String> {
+    if Key::find(&name.replace('_', "-")).is_some_and(|key| key.section == Section::Document) {
+        return Some(format!(
+            "has moved to the cluster's document: write `{name} = …` at the top of cluster.toml, \
+             and run `roomcast apply`, or start a single node with --document"
+        ));
+    }
     let (_, instead) = REMOVED.iter().find(|(removed, _)| *removed == name)?;
-    Some(instead)
+    Some(format!("was removed: {instead}"))
 }
 
-/// The error for the setting `name`, if it was removed.
+/// The error for the setting `name`, if it was removed or has moved.
 pub(super) fn error(name: &str, origin: &Origin) -> Option<ConfigError> {
-    let instead = replacement(name)?;
     Some(ConfigError {
         key: name.to_owned(),
         origin: Some(origin.clone()),
-        wrong: format!("was removed: {instead}"),
+        wrong: replacement(name)?,
         right: "no value".to_owned(),
     })
 }

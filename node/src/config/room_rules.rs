@@ -1,4 +1,4 @@
-//! Parses and formats `retention-by-room`.
+//! Parses `retention_by_room`, and the `retain` of a policy line.
 
 use roomcast_platform::edge::is_planted;
 use roomcast_proto::command::RoomRetention;
@@ -8,9 +8,11 @@ use roomcast_types::limits;
 use super::error::Invalid;
 use super::overrides::duration;
 use super::pairs;
+use crate::auth::policy::Retained;
 
 const FORM: &str = "NAMESPACE#ROOM=TIME, NAMESPACE#ROOM=last:COUNT or \
     NAMESPACE#ROOM=TIME/last:COUNT, separated by commas, for example /#inbox:*=7d,/#gauge=last:1";
+const RETAIN_FORM: &str = "TIME, last:COUNT or TIME/last:COUNT, for example 30d";
 
 /// Returns the rules, sorted by their patterns.
 pub(super) fn parse(text: &str) -> Result<Vec<RoomRetention>, Invalid> {
@@ -22,12 +24,32 @@ pub(super) fn parse(text: &str) -> Result<Vec<RoomRetention>, Invalid> {
             Err(index) => rules.insert(index, rule),
         }
     }
+    check_count(&rules).map(|()| rules)
+}
+
+/// Adds the `retain` of a policy line. Several lines may state the same rule.
+pub(super) fn add(rules: &mut Vec<RoomRetention>, retained: &Retained) -> Result<(), Invalid> {
+    let name = format!("{}#{}", retained.namespaces, retained.rooms);
+    let rule = parse_rule(&name, retained.rule.trim());
+    let rule = rule.map_err(|(problem, _)| (problem, RETAIN_FORM.to_owned()))?;
+    match rules.binary_search_by_key(&patterns(&rule), patterns) {
+        Ok(index) if rules[index] == rule => {}
+        Ok(_) => {
+            let problem = format!("differs from another retention of the rooms {name}");
+            return Err((problem, "one retention for these rooms".to_owned()));
+        }
+        Err(index) => rules.insert(index, rule),
+    }
+    check_count(rules)
+}
+
+fn check_count(rules: &[RoomRetention]) -> Result<(), Invalid> {
     let max = limits::RETENTION_OVERRIDES_MAX;
     if rules.len() > max {
         let expected = format!("at most {max}; use NAME* to match several rooms");
         return Err((format!("lists {} rules", rules.len()), expected));
     }
-    Ok(rules)
+    Ok(())
 }
 
 fn patterns(rule: &RoomRetention) -> (&str, &str) {

@@ -12,29 +12,40 @@ use super::{CorsOrigins, Mode, ServeConfig};
 
 /// The origins and hosts that a node in development mode serves, in addition to loopback.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Sites {
+pub(crate) struct Sites {
     origins: Vec<String>,
     hosts: Vec<String>,
 }
 
 impl ServeConfig {
-    /// Returns the sites to which the node is restricted, or `None` if it serves all.
-    pub(crate) fn sites(&self) -> Option<Sites> {
-        let origins = match (self.mode, &self.http.cors_origins) {
-            (Mode::Production, _) | (_, Some(CorsOrigins::Any)) => return None,
-            (_, Some(CorsOrigins::Listed(origins))) => origins.clone(),
-            (_, Some(CorsOrigins::Off) | None) => Vec::new(),
-        };
-        let listed = origins.iter().map(|it| host_of(it).to_owned());
-        // An operator who binds a port to one address has listed that address.
+    /// Returns the sites to which the node is restricted while no origin is listed, or `None` if it
+    /// serves all. An operator who binds a port to one address has listed that address.
+    pub(crate) fn bound_sites(&self) -> Option<Sites> {
         let bound = [self.listen.client.ip(), self.listen.api.ip()].into_iter();
         let bound = bound.filter(|ip| !ip.is_unspecified());
-        let hosts = listed.chain(bound.map(|ip| ip.to_string())).collect();
-        Some(Sites { origins, hosts })
+        (self.mode == Mode::Development).then(|| Sites {
+            origins: Vec::new(),
+            hosts: bound.map(|ip| ip.to_string()).collect(),
+        })
     }
 }
 
 impl Sites {
+    /// Adds a document's `cors_origins`. Returns `None` if they allow all sites.
+    pub(crate) fn and(&self, listed: Option<&CorsOrigins>) -> Option<Self> {
+        let origins = match listed {
+            Some(CorsOrigins::Any) => return None,
+            Some(CorsOrigins::Listed(origins)) => &origins[..],
+            Some(CorsOrigins::Off) | None => &[],
+        };
+        let mut sites = self.clone();
+        for origin in origins {
+            sites.hosts.push(host_of(origin).to_owned());
+            sites.origins.push(origin.clone());
+        }
+        Some(sites)
+    }
+
     /// Checks the `Host` and the `Origin` of a request.
     ///
     /// # Errors
@@ -45,7 +56,7 @@ impl Sites {
         if !host.is_none_or(|host| is_loopback(host) || is_listed(host)) {
             return Err(
                 "in development mode, the Host of a request must be loopback; to use \
-                another name or address, list its URL in cors-origins",
+                another name or address, list its URL in the document's cors_origins",
             );
         }
         let is_served = |origin: &str| {
@@ -55,7 +66,7 @@ impl Sites {
             true => Ok(()),
             false => Err(
                 "in development mode, the Origin of a request must be loopback; to use \
-                another origin, list it in cors-origins",
+                another origin, list it in the document's cors_origins",
             ),
         }
     }
@@ -119,13 +130,13 @@ mod tests {
     #[test]
     fn development_mode_serves_only_loopback_and_what_is_listed() {
         let mut config = ServeConfig::defaults();
-        assert_eq!(config.sites(), None, "production");
+        assert_eq!(config.bound_sites(), None, "production");
         config.mode = Mode::Development;
         config.listen.api = "192.0.2.4:4000".parse().unwrap();
         config.listen.client = "0.0.0.0:3000".parse().unwrap();
         let listed = vec!["http://192.0.2.7:8080".to_owned()];
-        config.http.cors_origins = Some(CorsOrigins::Listed(listed));
-        let sites = config.sites().unwrap();
+        let bound = config.bound_sites().unwrap();
+        let sites = bound.and(Some(&CorsOrigins::Listed(listed))).unwrap();
         for (host, origin, is_served) in [
             ("127.0.0.1:3000", "", true),
             ("[::1]:3000", "http://localhost:5173", true),
@@ -145,8 +156,7 @@ mod tests {
         }
         let http2 = Request::get("http://a.example/").body(()).unwrap();
         assert!(sites.check(&http2).is_err());
-        config.http.cors_origins = Some(CorsOrigins::Any);
-        assert_eq!(config.sites(), None);
+        assert_eq!(bound.and(Some(&CorsOrigins::Any)), None);
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub(crate) struct Sources {
     pub(crate) source_warnings: Vec<Warning>,
     /// The file could not be read or parsed, so its keys are unknown.
     pub(crate) is_file_unread: bool,
+    /// The configuration file, and its own values, of which others may have replaced some.
+    file: Option<(PathBuf, BTreeMap<&'static str, RawValue>)>,
 }
 
 impl Sources {
@@ -58,6 +60,7 @@ impl Sources {
             });
         if let Some((path, origin)) = file {
             sources.read_file(&path, origin);
+            sources.file = Some((path, sources.given.clone()));
         }
         for key in KEYS.iter() {
             sources.read_variable(key, lookup);
@@ -75,26 +78,35 @@ impl Sources {
         sources
     }
 
+    /// The configuration file, if there is one.
+    pub(super) fn file(&self) -> Option<&Path> {
+        self.file.as_ref().map(|(path, _)| path.as_path())
+    }
+
+    /// Reads the configuration file again, and returns the result if a restart would see any other
+    /// value, together with those keys. Blocks.
+    pub(super) fn read_again(&self) -> Option<(Self, Vec<&'static Key>)> {
+        let (path, before) = self.file.as_ref()?;
+        let mut now = Self::default();
+        now.read_file(path, Origin::File(path.clone()));
+        let mut overriding = self.given.clone();
+        overriding.retain(|_, value| !matches!(value.origin, Origin::File(_)));
+        let is_changed = |key: &&Key| {
+            !overriding.contains_key(key.flag) && now.given.get(key.flag) != before.get(key.flag)
+        };
+        let changed = Vec::from_iter(KEYS.iter().filter(is_changed));
+        now.given.extend(overriding);
+        (!changed.is_empty() || !now.errors.is_empty()).then_some((now, changed))
+    }
+
     /// Sets a key for an application, which names it like the file key or like the flag.
     pub(super) fn set(&mut self, name: &str, text: String) {
         let name = name.replace('-', "_");
-        match KEYS.iter().find(|key| key.name() == name) {
+        let mut local = KEYS.iter().filter(|key| key.section != Section::Document);
+        match local.find(|key| key.name() == name) {
             Some(key) => self.insert(key, text, Origin::Application),
             None => self.reject_unknown(Section::Node, &name, Origin::Application),
         }
-    }
-
-    /// The absolute path of the data directory, if it will be created in the working directory
-    /// although a configuration file in another directory names it.
-    pub(super) fn new_data_dir_in_working_directory(&self) -> Option<PathBuf> {
-        let value = self.get("data-dir")?;
-        let Origin::File(file) = &value.origin else {
-            return None;
-        };
-        let path = Path::new(&value.text);
-        let absolute = std::path::absolute(path).ok()?;
-        let beside = std::path::absolute(beside(file, path)).ok()?;
-        (absolute != beside && !path.exists()).then_some(absolute)
     }
 
     /// The text and source of a key.
@@ -102,7 +114,7 @@ impl Sources {
         self.given.get(flag)
     }
 
-    fn insert(&mut self, key: &Key, text: String, origin: Origin) {
+    pub(super) fn insert(&mut self, key: &Key, text: String, origin: Origin) {
         self.given.insert(key.flag, RawValue { text, origin });
     }
 
@@ -112,6 +124,9 @@ impl Sources {
         let Some(text) = lookup(&name).filter(|text| !text.is_empty()) else {
             return;
         };
+        if let Some(moved) = removed::error(&key.name(), &Origin::Variable(name.clone())) {
+            return self.errors.push(moved);
+        }
         match text.into_string() {
             Ok(text) => self.insert(key, text, Origin::Variable(name)),
             Err(_) => self.errors.push(ConfigError {
@@ -158,10 +173,7 @@ impl Sources {
                     path.display(),
                     error.message()
                 );
-                reject(
-                    problem,
-                    "key = value lines and [cluster], [engine], [dev] tables",
-                );
+                reject(problem, "key = value lines and [engine], [dev] tables");
                 self.is_file_unread = true;
             }
         }
@@ -169,8 +181,12 @@ impl Sources {
 
     fn read_table(&mut self, path: &Path, section: Section, table: Table) {
         for (name, value) in table {
-            let nested = Section::ALL.into_iter().find(|s| s.table() == name);
-            match (section, nested, value) {
+            let mut tables = [Section::Engine, Section::Dev].into_iter();
+            match (section, tables.find(|it| it.table() == name), value) {
+                // Each of these keys has moved, and its error says where to.
+                (Section::Node, None, Value::Table(table)) if name == "cluster" => {
+                    self.read_table(path, section, table);
+                }
                 (Section::Node, Some(nested), Value::Table(table)) => {
                     self.read_table(path, nested, table);
                 }
@@ -186,8 +202,7 @@ impl Sources {
             return self.reject_unknown(section, name, origin);
         };
         match text_for(key, value) {
-            // A node must not lose sight of its data because its configuration file has moved.
-            Ok(text) if key.is_path() && key.flag != "data-dir" && !text.is_empty() => {
+            Ok(text) if key.is_path() && !text.is_empty() => {
                 let text = beside(path, Path::new(&text)).display().to_string();
                 self.insert(key, text, origin);
             }
@@ -217,7 +232,7 @@ impl Sources {
 
 /// Resolves a path that the configuration file `file` names. Links stay, because Kubernetes updates
 /// a mounted file by replacing a link.
-fn beside(file: &Path, path: &Path) -> PathBuf {
+pub(super) fn beside(file: &Path, path: &Path) -> PathBuf {
     file.parent().unwrap_or(Path::new("")).join(path)
 }
 
@@ -229,7 +244,7 @@ fn flag<'a>(flags: &'a [(&'static str, String)], key: &Key) -> Option<&'a str> {
 }
 
 /// Converts a value of the file to the text that the key's flag would have.
-fn text_for(key: &Key, value: &Value) -> Result<String, Invalid> {
+pub(super) fn text_for(key: &Key, value: &Value) -> Result<String, Invalid> {
     let unsupported = "has a value of an unsupported type";
     match value {
         // A list of `KEY=VALUE` pairs may be written as a TOML table.
@@ -270,17 +285,24 @@ fn pairs_of(pairs: &Table) -> Result<String, &str> {
 }
 
 /// Suggests the most similar key of any section, or lists the section's keys if none is similar.
-fn suggestion(section: Section, name: &str, origin: &Origin) -> String {
+pub(super) fn suggestion(section: Section, name: &str, origin: &Origin) -> String {
     let distance = |key: &&Key| (levenshtein(&key.name(), name), key.section != section);
     let settings = KEYS.iter().filter(|key| key.section != Section::Test);
     let near = settings.min_by_key(distance);
     let near = near.filter(|near| levenshtein(&near.name(), name) <= 2);
     if *origin == Origin::Application {
         let listed = || "a name in docs/reference/configuration.md".to_owned();
+        let near = near.filter(|near| near.section != Section::Document);
         return near.map_or_else(listed, |near| format!("`{}`", near.name()));
     }
     if let Some(near) = near {
         return match near.section.table() {
+            _ if near.section == Section::Document => {
+                format!("`{}` at the top of the cluster's document", near.name())
+            }
+            _ if section == Section::Document => {
+                format!("`{}` in each node's own configuration", near.path())
+            }
             "" => format!("`{}` at the top of the file", near.name()),
             table => format!("`{}` in [{table}]", near.name()),
         };

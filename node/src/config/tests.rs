@@ -40,13 +40,9 @@ fn check(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> Result<ServeConf
     let lookup = |name: &str| variables.get(name).map(|text| OsString::from(*text));
     // Equal values from different sources compare equal.
     let config = ServeConfig::check(Sources::collect(&flags, &lookup));
-    let (sources, new_data_dir) = (Sources::default(), None);
+    let sources = Sources::default();
     config
-        .map(|config| ServeConfig {
-            sources,
-            new_data_dir,
-            ..config
-        })
+        .map(|config| ServeConfig { sources, ..config })
         .map_err(|ConfigErrors(errors)| {
             let own = format!("{}", dir.path().join("r.toml").display());
             let anonymous = |text: String| text.replace(&own, "r.toml");
@@ -73,22 +69,37 @@ fn with<'a>(more: Pairs<'a>) -> Vec<(&'static str, &'a str)> {
         .collect()
 }
 
-/// Returns the message of the only error.
+/// Checks a production document. Its paths are relative to the crate's folder.
+fn document_text(text: &str) -> Result<Document, ConfigErrors> {
+    Document::check(&DocumentSource::Text(text.to_owned()).read(Mode::Production)?)
+}
+
+/// Checks a document with a line for each key.
+pub(super) fn document(keys: &[(&str, &str)]) -> Result<Document, ConfigErrors> {
+    let line = |(key, text): &(&str, &str)| format!("{} = {text:?}\n", key.replace('-', "_"));
+    document_text(&keys.iter().map(line).collect::<String>())
+}
+
+/// Returns the message of the only error. The keys are all of a node, or all of the document.
 fn only_error(flags: Pairs<'_>, variables: Pairs<'_>, file: &str) -> String {
-    let ConfigErrors(errors) = check(&with(flags), variables, file).unwrap_err();
+    let key = flags.first().and_then(|(flag, _)| Key::find(flag));
+    let ConfigErrors(errors) = match key.is_some_and(|key| key.section == Section::Document) {
+        true => document(flags).unwrap_err(),
+        false => check(&with(flags), variables, file).unwrap_err(),
+    };
     assert_eq!(errors.len(), 1, "{errors:?}");
     errors[0].to_string()
 }
 
 #[test]
 fn flags_win_over_variables_over_the_file_over_defaults() {
-    let file = "groups = 7\nzone = \"file\"\n[cluster]\nretention = \"3m\"\nkeys_max = 5\n";
+    let file = "groups = 7\nzone = \"file\"\n[engine]\ndrain_timeout = \"3m\"\ndrain_pace = 5\n";
     let variables = [
         ("ROOMCAST_ZONE", "variable"),
-        ("ROOMCAST_RETENTION", "4m"),
-        ("ROOMCAST_KEYS_MAX", ""),
+        ("ROOMCAST_DRAIN_TIMEOUT", "4m"),
+        ("ROOMCAST_DRAIN_PACE", ""),
     ];
-    let config = check(&with(&[("retention", "5m")]), &variables, file).unwrap();
+    let config = check(&with(&[("drain-timeout", "5m")]), &variables, file).unwrap();
     assert_eq!(config.raft.groups, 7, "file over default");
     assert_eq!(
         config.zone.as_deref(),
@@ -96,12 +107,11 @@ fn flags_win_over_variables_over_the_file_over_defaults() {
         "variable over file"
     );
     assert_eq!(
-        config.cluster.retention,
+        config.engine.drain_timeout,
         Duration::from_secs(300),
         "flag over all"
     );
-    assert_eq!(config.cluster.keys_max, 5, "an empty variable is unset");
-    assert_eq!(config.cluster_given, ["retention", "keys-max"]);
+    assert_eq!(config.engine.drain_pace, 5, "an empty variable is unset");
     assert_eq!(
         config.engine.ping_interval,
         Duration::from_secs(25),
@@ -116,12 +126,12 @@ fn the_defaults_match_the_design() {
     assert_eq!(config.raft.groups, 4);
     assert_eq!(config.engine.parser, Parser::Json);
     assert_eq!(config.identity.address, "127.0.0.1:5001", "its own entry");
-    assert!(config.cluster_given.is_empty());
+    assert!(!config.may_create(), "an empty disk waits");
     assert!(
         config.listen.client.ip().is_loopback(),
         "nothing is open until it is allowed"
     );
-    let settings = config.cluster.to_proto();
+    let settings = document(&[]).unwrap().cluster.to_proto();
     assert_eq!(settings.retention_ms, 600_000);
     assert_eq!(settings.retention_bytes, 256 << 20);
     assert_eq!(settings.resume_window_ms, 120_000);
@@ -133,29 +143,26 @@ fn the_defaults_match_the_design() {
         (settings.event_bytes_max, settings.lease_ms),
         (1_000_000, 5_000)
     );
-    assert!(
-        config.engine_config().max_payload > 1_000_000,
-        "the largest event fits a message"
-    );
 }
 
 #[test]
 fn a_long_round_trip_extends_the_lease_unless_a_lease_is_given() {
-    let lease = |flags: &[(&'static str, &'static str)]| {
-        let config = check(&with(flags), &[], "").unwrap();
-        (config.cluster.lease.as_secs(), config.cluster_given)
+    let lease_ms = |keys: Pairs<'_>, round_trip_ms| {
+        let round_trip = Duration::from_millis(round_trip_ms);
+        document(keys).unwrap().settings(round_trip).lease_ms
     };
-    let far = ("peer-round-trip", "300ms");
-    assert_eq!(lease(&[("peer-round-trip", "1ms")]), (5, vec![]));
-    assert_eq!(lease(&[far]), (7, vec!["lease"]));
-    assert_eq!(lease(&[far, ("lease", "4s")]), (4, vec!["lease"]));
+    assert_eq!(lease_ms(&[], 1), 5000);
+    assert_eq!(lease_ms(&[], 300) / 1000, 7);
+    assert_eq!(lease_ms(&[("lease", "4s")], 300), 4000);
+    let of_new_cluster = Document::default_settings(Duration::from_millis(300));
+    assert_eq!(of_new_cluster.lease_ms, lease_ms(&[], 300));
 }
 
 #[test]
 fn every_key_can_come_from_each_source() {
     let file = r#"
         node_id = 2
-        data_dir = "d"
+        data_dir = "/d"
         disk_reserve_bytes = "1GiB"
         transfer_bytes_per_second = "8MiB"
         client_addr = "0.0.0.0:1"
@@ -165,10 +172,9 @@ fn every_key_can_come_from_each_source() {
         role = "all"
         advertise_peer = "c.example:7"
         mode = "development"
-        [cluster]
-        retention_bytes = 4096000
-        resume_window = "1h"
         [engine]
+        bytes_per_connection = 4096000
+        drain_timeout = "1h"
         parser = "msgpack"
         ping_interval_ms = 300
         [dev]
@@ -179,11 +185,11 @@ fn every_key_can_come_from_each_source() {
     let addresses: Vec<_> = members.map(|member| &member.address).collect();
     assert_eq!(addresses, ["a.example:5001", "b.example:5001"]);
     assert_eq!(from_file.identity.address, "c.example:7");
-    assert_eq!(from_file.cluster.retention_bytes, 4_096_000);
+    assert_eq!(from_file.engine.drain_timeout.as_secs(), 3600);
     assert_eq!(from_file.engine.parser, Parser::Msgpack);
     let texts = [
         ("node-id", "ROOMCAST_NODE_ID", "2"),
-        ("data-dir", "ROOMCAST_DATA_DIR", "d"),
+        ("data-dir", "ROOMCAST_DATA_DIR", "/d"),
         ("disk-reserve-bytes", "ROOMCAST_DISK_RESERVE_BYTES", "1GiB"),
         (
             "transfer-bytes-per-second",
@@ -201,8 +207,12 @@ fn every_key_can_come_from_each_source() {
         ("role", "ROOMCAST_ROLE", "all"),
         ("advertise-peer", "ROOMCAST_ADVERTISE_PEER", "c.example:7"),
         ("mode", "ROOMCAST_MODE", "development"),
-        ("retention-bytes", "ROOMCAST_RETENTION_BYTES", "4096000"),
-        ("resume-window", "ROOMCAST_RESUME_WINDOW", "60m"),
+        (
+            "bytes-per-connection",
+            "ROOMCAST_BYTES_PER_CONNECTION",
+            "4096000",
+        ),
+        ("drain-timeout", "ROOMCAST_DRAIN_TIMEOUT", "60m"),
         ("parser", "ROOMCAST_PARSER", "msgpack"),
         ("ping-interval-ms", "ROOMCAST_PING_INTERVAL_MS", "300"),
     ];
@@ -227,13 +237,18 @@ fn every_error_names_the_key_source_problem_and_expected_value() {
     for (flag, text, words) in &table {
         let key = Key::find(flag).unwrap();
         let message = only_error(&[(key.flag, *text)], &[], "");
-        let start = format!("{} (flag --{flag}) {words}", key.path());
+        let origin = match key.section {
+            Section::Document => "the document, line 1".to_owned(),
+            _ => format!("flag --{flag}"),
+        };
+        let start = format!("{} ({origin}) {words}", key.path());
         assert!(message.starts_with(&start), "{flag} {text}: {message}");
     }
     let of_serve = KEYS
         .iter()
         .filter(|key| !matches!(key.section, Section::Dev | Section::Test));
-    for key in of_serve {
+    // The node reads this file when it starts.
+    for key in of_serve.filter(|key| key.flag != "document") {
         assert!(
             table.iter().any(|(flag, ..)| *flag == key.flag),
             "no refusal of {}",
@@ -244,14 +259,14 @@ fn every_error_names_the_key_source_problem_and_expected_value() {
 
 #[test]
 fn errors_name_the_variable_or_file_that_set_the_value() {
-    let message = only_error(&[], &[("ROOMCAST_LEASE", "5")], "");
+    let message = only_error(&[], &[("ROOMCAST_DRAIN_TIMEOUT", "5")], "");
     assert!(
-        message.starts_with("cluster.lease (variable ROOMCAST_LEASE) `5` is"),
+        message.starts_with("engine.drain_timeout (variable ROOMCAST_DRAIN_TIMEOUT) `5` is"),
         "{message}"
     );
-    let message = only_error(&[], &[], "[cluster]\nlease = 5\n");
+    let message = only_error(&[], &[], "[engine]\ndrain_timeout = 5\n");
     assert!(
-        message.starts_with("cluster.lease (file r.toml) `5` is"),
+        message.starts_with("engine.drain_timeout (file r.toml) `5` is"),
         "{message}"
     );
 }
@@ -275,7 +290,7 @@ fn the_error_for_a_missing_key_explains_how_to_set_it() {
 
 #[test]
 fn all_errors_are_reported_together() {
-    let flags = with(&[("lease", "x"), ("mode", "y"), ("client-addr", "z")]);
+    let flags = with(&[("parser", "x"), ("mode", "y"), ("client-addr", "z")]);
     let errors = check(&flags, &[("ROOMCAST_ZONE", " ")], "foo = 1\n").unwrap_err();
     let text = errors.to_string();
     assert!(
@@ -284,7 +299,7 @@ fn all_errors_are_reported_together() {
     );
     let ConfigErrors(errors) = errors;
     let keys: Vec<_> = errors.iter().map(|error| error.key.as_str()).collect();
-    let in_order = ["foo", "mode", "zone", "client_addr", "cluster.lease"];
+    let in_order = ["foo", "mode", "zone", "client_addr", "engine.parser"];
     assert_eq!(keys, in_order, "{text}");
 }
 
@@ -305,11 +320,11 @@ fn files_with_unknown_keys_or_broken_syntax_are_rejected() {
         (
             "retension = 1",
             "retension (file r.toml) is not a known setting; expected: \
-            `retention` in [cluster]",
+            `retention` at the top of the cluster's document",
         ),
         (
-            "[cluster]\nnode_id = 1",
-            "cluster.node_id (file r.toml) is not a known setting; expected: `node_id` at the top \
+            "[engine]\nnode_id = 1",
+            "engine.node_id (file r.toml) is not a known setting; expected: `node_id` at the top \
              of the file",
         ),
         (
@@ -365,6 +380,40 @@ fn a_removed_setting_is_an_error_in_the_file_and_as_a_variable() {
 }
 
 #[test]
+fn a_key_of_the_document_is_an_error_that_names_its_new_place() {
+    for key in KEYS.iter().filter(|key| key.section == Section::Document) {
+        let line = format!("{} = 1", key.name());
+        let by_application = ServeConfig::single_node("data").with([(key.flag, 1)]);
+        for message in [
+            only_error(&[], &[(key.variable().leak(), "1")], ""),
+            only_error(&[], &[], &line),
+            only_error(&[], &[], &format!("[cluster]\n{line}")),
+            only_error(&[], &[], &format!("[engine]\n{line}")),
+            by_application.unwrap_err().to_string(),
+        ] {
+            let words = format!("the cluster's document: write `{} = ", key.name());
+            assert!(message.contains(&words), "{message}");
+        }
+    }
+}
+
+#[test]
+fn only_a_single_node_has_its_own_document_or_creates_a_cluster() {
+    let several = ("initial-cluster", "1=a.example:1,2=b.example:1");
+    for flag in [("document", "cluster.toml"), ("create", "on")] {
+        assert!(check(&with(&[flag]), &[], "").is_ok());
+        let message = only_error(&[flag, several], &[], "");
+        assert!(message.contains("is only for a single node"), "{message}");
+    }
+    let may_create = |flags| check(&with(flags), &[], "").unwrap().may_create();
+    assert!(may_create(&[("mode", "development")]));
+    let development = [("mode", "development"), several];
+    assert!(!may_create(&development));
+    let config = check(&with(&[several]), &[], "").unwrap();
+    assert!(ServeConfig::with_document(config, "").is_err());
+}
+
+#[test]
 fn the_file_cannot_set_a_limit_of_the_tests() {
     let message = only_error(&[], &[], "test_backend_wait = '1s'");
     assert!(message.contains("is not a known setting"), "{message}");
@@ -389,10 +438,8 @@ fn rate_limits_are_off_in_development_unless_they_are_set() {
 
 #[test]
 fn events_stay_for_their_whole_retention_unless_a_minimum_is_set() {
-    let minimum_ms = |flags: Pairs<'_>| {
-        let config = check(&with(flags), &[], "").unwrap();
-        config.cluster.to_proto().retention_min_ms
-    };
+    let minimum_ms =
+        |flags: Pairs<'_>| document(flags).unwrap().cluster.to_proto().retention_min_ms;
     let year_ms = 365 * 86_400_000;
     assert!(minimum_ms(&[("retention", "365d")]) > year_ms);
     assert!(minimum_ms(&[("retention-min", "off")]) > year_ms);
@@ -401,7 +448,7 @@ fn events_stay_for_their_whole_retention_unless_a_minimum_is_set() {
 
 #[test]
 fn retention_by_namespace_is_a_list_or_a_table() {
-    let overrides = |config: &ServeConfig| {
+    let overrides = |config: &Document| {
         let settings = config.cluster.to_proto();
         let all = settings.retention_overrides.unwrap().overrides.into_iter();
         let times = |one: RetentionOverride| (one.retention_ms, one.retention_min_ms);
@@ -414,25 +461,15 @@ fn retention_by_namespace_is_a_list_or_a_table() {
         ("/chat*".to_owned(), (5_000, 366 * day)),
     ];
     let list = [("retention-by-namespace", "/chat*=5s, /audit=7d/1d")];
-    let config = check(&with(&list), &[], "").unwrap();
-    assert_eq!(overrides(&config), expected);
-    assert_eq!(config.cluster_given, ["retention-by-namespace"]);
-    let table = "[cluster.retention_by_namespace]\n\"/audit\" = \"7d/1d\"\n\"/chat*\" = \"5s\"\n";
-    let text = "[cluster]\nretention_by_namespace = \"/audit=7d/1d,/chat*=5s\"\n";
-    let array = "[cluster]\nretention_by_namespace = [\"/audit=7d/1d\", \"/chat*=5s\"]\n";
-    for file in [table, text, array] {
-        let config = check(&with(&[]), &[], file).unwrap();
-        assert_eq!(overrides(&config), expected, "{file}");
+    assert_eq!(overrides(&document(&list).unwrap()), expected);
+    let table = "[retention_by_namespace]\n\"/audit\" = \"7d/1d\"\n\"/chat*\" = \"5s\"\n";
+    let array = "retention_by_namespace = [\"/audit=7d/1d\", \"/chat*=5s\"]\n";
+    for text in [table, array] {
+        assert_eq!(overrides(&document_text(text).unwrap()), expected, "{text}");
     }
-    let variable = [("ROOMCAST_RETENTION_BY_NAMESPACE", "/a=1h")];
-    let config = check(&with(&[]), &variable, table).unwrap();
-    assert_eq!(
-        overrides(&config),
-        [("/a".to_owned(), (day / 24, 366 * day))]
-    );
-    let none = check(&with(&[("retention-by-namespace", "")]), &[], table).unwrap();
+    let none = document(&[("retention-by-namespace", "")]).unwrap();
     assert_eq!(overrides(&none), []);
-    assert_eq!(overrides(&check(&with(&[]), &[], "").unwrap()), []);
+    assert_eq!(overrides(&document(&[]).unwrap()), []);
 }
 
 #[test]
@@ -472,11 +509,12 @@ fn an_invalid_namespace_retention_is_rejected_with_the_reason() {
         ),
     ] {
         let message = only_error(&[("retention-by-namespace", text)], &[], "");
-        let key = "cluster.retention_by_namespace (flag --retention-by-namespace)";
+        let key = "retention_by_namespace (the document, line 1)";
         assert_eq!(message, format!("{key} {problem}; expected: {expected}"));
     }
-    let message = only_error(&[], &[], "[cluster.retention_by_namespace]\n\"/a\" = 5\n");
-    let words = "cluster.retention_by_namespace (file r.toml) has a value of an unsupported type";
+    let errors = document_text("[retention_by_namespace]\n\"/a\" = 5\n").unwrap_err();
+    let message = errors.0[0].to_string();
+    let words = "retention_by_namespace (the document, line 1) has a value of an unsupported type";
     let expected = "a quoted name and a quoted value in each line (NAME=TIME,…)";
     assert_eq!(message, format!("{words} for `/a`; expected: {expected}"));
 }

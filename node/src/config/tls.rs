@@ -18,13 +18,15 @@ const CERTIFICATE_FORM: &str =
     "a PEM file with the certificate, followed by any intermediate certificates";
 const KEY_FORM: &str = "a PEM file with the certificate's unencrypted private key";
 
-/// TLS settings of this node's ports. A client or API port without a certificate uses plaintext.
+/// TLS settings of this node's ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TlsSection {
     /// The client port's certificate.
     pub(crate) client_port: Option<CertificateFiles>,
     /// The API port's certificate.
     pub(crate) api_port: Option<CertificateFiles>,
+    /// Whether a port without a certificate gets one from the secret. Otherwise it uses plaintext.
+    pub(crate) is_derived: bool,
     /// The secret from which the keys of the peer port are derived.
     pub(crate) secret: Option<ClusterSecret>,
     /// Additional CAs for identity providers, webhooks and the trace collector.
@@ -39,24 +41,35 @@ impl TlsSection {
         Self {
             client_port: certificate(reader, client, (keys.client_certificate, keys.client_key)),
             api_port: certificate(reader, api, (keys.api_certificate, keys.api_key)),
+            is_derived: keys.is_derived,
             secret: keys.secret,
             outgoing_ca_file: keys.outgoing_ca_file,
         }
     }
+
+    pub(crate) fn has_client_tls(&self) -> bool {
+        self.is_derived || self.client_port.is_some()
+    }
+
+    pub(crate) fn has_api_tls(&self) -> bool {
+        self.is_derived || self.api_port.is_some()
+    }
 }
 
 impl ServeConfig {
-    /// Requires a secret, unless this is a single node. It is not part of [`Self::check`], because
-    /// an application can set the secret and the other nodes afterwards.
+    /// Requires a secret, unless this is a single node without `derived-tls`. It is not part of
+    /// [`Self::check`], because an application can set the secret and the other nodes afterwards.
     pub(crate) fn require_secret(&self) -> Result<(), ConfigErrors> {
         let is_alone = self.role != Role::Gateway && self.identity.is_alone();
-        if is_alone || self.tls.secret.is_some() {
-            return Ok(());
-        }
+        let reason = match self.tls.secret {
+            None if !is_alone => "the cluster has other nodes",
+            None if self.tls.is_derived => "derived_tls needs it for the certificates",
+            _ => return Ok(()),
+        };
         Err(ConfigErrors(vec![ConfigError {
             key: "secret".to_owned(),
             origin: None,
-            wrong: "is missing, and the cluster has other nodes".to_owned(),
+            wrong: format!("is missing, and {reason}"),
             right: SECRET_FORM.to_owned(),
         }]))
     }

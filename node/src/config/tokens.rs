@@ -21,19 +21,17 @@ const NAME_BYTES_MAX: usize = 63;
 const TOKENS_MAX: usize = 65_536;
 /// The largest file. It has 256 bytes for each token's line.
 const FILE_BYTES_MAX: u64 = 256 * TOKENS_MAX as u64;
-const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is all or a list of \
+pub(super) const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is all or a list of \
     publish,read,sockets,backend,operate, optionally followed by namespaces such as /chat,/org-*; \
     to create one: echo ops all $(openssl rand -hex 32)";
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ApiTokens {
-    /// The tokens in file order. The list can be empty only after [`ApiTokens::reload`].
+    /// The tokens in file order.
     known: Arc<[ApiToken]>,
     /// The index in `known`, by the SHA-256 digest of the token.
     by_digest: Arc<BTreeMap<[u8; 32], usize>>,
-    /// The source file, which is reloaded when it changes.
-    file: Option<Arc<str>>,
 }
 
 /// One line of the file.
@@ -48,6 +46,8 @@ struct ApiToken {
 pub(crate) struct Principal {
     /// The name in logs, errors and metrics.
     pub(crate) name: String,
+    /// The start of the token's SHA-256, which tells the tokens of one name apart.
+    pub(crate) fingerprint: String,
     pub(crate) scopes: Scopes,
     /// `None` if the token is not limited to namespaces.
     pub(crate) namespaces: Option<TokenNamespaces>,
@@ -83,49 +83,25 @@ impl fmt::Debug for ApiTokens {
 }
 
 impl ApiTokens {
-    /// Reads a token file. Empty lines and comments are ignored.
-    pub(crate) fn read(path: &str) -> Result<Self, Invalid> {
-        Self::read_with(path, Self::parse)
-    }
-
-    /// Reads the file of a running node. It may have only comments, so that commenting out the last
-    /// token withdraws it.
-    pub(crate) fn reload(path: &str) -> Result<Self, Invalid> {
-        Self::read_with(path, Self::parse_lines)
-    }
-
     /// Reads the token that a caller presents for `scope`. The caller's file has only that token,
-    /// or it is the node's own file.
+    /// or it is the document's own file.
     pub(crate) fn read_for_caller(path: &str, scope: Scope) -> Result<String, Invalid> {
         let parse = |text: &str| match credential_lines(text)?[..] {
             [(token, number)] if !token.contains(char::is_whitespace) => {
                 check_token(token, number).map(|()| token.to_owned())
             }
+            [] => Err("has no token".to_owned()),
             _ => Ok(Self::parse(text)?.token_for(scope).to_owned()),
         };
         read_file(path, parse)
     }
 
-    fn read_with(path: &str, parse: fn(&str) -> Result<Self, String>) -> Result<Self, Invalid> {
-        let tokens = read_file(path, parse)?;
-        let file = Some(path.into());
-        Ok(Self { file, ..tokens })
-    }
-
     /// Parses the text of a token file. Each line is `NAME SCOPES TOKEN`. A line that starts with
-    /// `#` is a comment.
+    /// `#` is a comment. A file with only comments withdraws the last token.
     ///
     /// # Errors
     /// Returns the problem. The message never contains a token.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let tokens = Self::parse_lines(text)?;
-        if tokens.known.is_empty() {
-            return Err("has only comments".to_owned());
-        }
-        Ok(tokens)
-    }
-
-    fn parse_lines(text: &str) -> Result<Self, String> {
         if text.trim().is_empty() {
             return Err("has no token".to_owned());
         }
@@ -145,7 +121,6 @@ impl ApiTokens {
         Ok(Self {
             known: known.into(),
             by_digest: Arc::new(by_digest),
-            file: None,
         })
     }
 
@@ -176,9 +151,9 @@ impl ApiTokens {
         (self.known.len() - plain, plain)
     }
 
-    /// The path of the source file, if there is one.
-    pub(crate) fn file(&self) -> Option<&str> {
-        self.file.as_deref()
+    /// The owner of each token, in file order.
+    pub(crate) fn principals(&self) -> impl Iterator<Item = &Arc<Principal>> {
+        self.known.iter().map(|known| &known.principal)
     }
 }
 
@@ -201,10 +176,12 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     }
     let (scopes, namespaces) = read_scopes(scopes, number)?;
     check_token(token, number)?;
+    let [a, b, c, d, ..] = sha256(token);
     Ok(ApiToken {
         token: token.to_owned(),
         principal: Arc::new(Principal {
             name: name.to_owned(),
+            fingerprint: format!("{:08x}", u32::from_be_bytes([a, b, c, d])),
             scopes,
             namespaces,
         }),
@@ -255,6 +232,7 @@ fn sha256(token: &str) -> [u8; 32] {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Bundle, Document};
 
     #[test]
     fn exactly_the_tokens_in_the_file_are_accepted() {
@@ -302,9 +280,10 @@ mod tests {
     fn a_file_fits_two_tokens_for_each_of_10_000_customers() {
         let line = |n| format!("{n:036} publish,read,/org-{n:036},/org-{n:036}/* {n:064}");
         let lines: Vec<String> = (0..20_000_u32).map(line).collect();
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, lines.join("\n")).unwrap();
-        let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
+        let files = [("tokens".to_owned(), lines.join("\n"))];
+        let bundle = Bundle::new(false, "api_token_file = 'tokens'", files.into());
+        bundle.check_size().unwrap();
+        let tokens = Document::check(&bundle).unwrap().api_tokens.unwrap();
         assert_eq!(tokens.counts(), (20_000, 0));
     }
 
@@ -361,7 +340,7 @@ mod tests {
             "has more than 65536 tokens"
         );
         assert!(
-            ApiTokens::read("nowhere")
+            ApiTokens::read_for_caller("nowhere", Scope::Read)
                 .unwrap_err()
                 .0
                 .contains("cannot be read")
@@ -408,7 +387,10 @@ mod tests {
         roomcast_types::fuzz::run(3000, |mutator| {
             let tokens = ApiTokens::parse(&mutator.text(&valid));
             match &tokens {
-                Ok(tokens) => assert!(tokens.principal(tokens.token_for(Scope::Read)).is_some()),
+                Ok(tokens) => assert_eq!(
+                    tokens.principal(tokens.token_for(Scope::Read)).is_some(),
+                    tokens.principals().next().is_some()
+                ),
                 Err(error) => assert!(!error.contains(TOKEN), "{error}"),
             }
             tokens.is_ok()

@@ -2,7 +2,7 @@
 //! is an error instead (`mistakes`).
 //!
 //! The server log, `config check` and `status` all show [`ServeConfig::warnings`], followed by
-//! [`KeyFiles::warnings`](super::KeyFiles::warnings). Only the second list needs to read files.
+//! [`KeyFiles::warnings`](super::KeyFiles::warnings). Only the second list follows changed files.
 
 use std::fmt;
 
@@ -12,6 +12,9 @@ use roomcast_types::units::{show_bytes, show_mebibytes};
 use super::key::Key;
 use super::variables::UnknownVariable;
 use super::{Mode, ServeConfig, is_public};
+
+/// The data directory of every member has this file.
+const IDENTITY_FILE: &str = "node.json";
 
 /// A remark about one setting. It never stops a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,11 +48,11 @@ impl fmt::Display for Warning {
 }
 
 impl ServeConfig {
-    /// Returns the warnings about this configuration.
+    /// Returns the warnings about this configuration, before the node has opened its data.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         let own = [
             self.development_warning(),
-            self.data_dir_warning(),
+            self.create_warning(),
             self.memory_warning(),
         ];
         let own = own.into_iter().flatten();
@@ -59,23 +62,26 @@ impl ServeConfig {
 
     /// A node in a container must listen on all addresses, and cannot see where they are published.
     fn development_warning(&self) -> Option<Warning> {
-        let api = self.api.tokens.is_none().then_some(self.listen.api);
-        let mut addresses = [self.listen.client].into_iter().chain(api);
+        let ports = [
+            (self.listen.client, ""),
+            (self.listen.api, ", unless the document has API tokens"),
+        ];
+        let (address, unless) = ports.into_iter().find(|(it, _)| is_public(it.ip()))?;
         let problem = format!(
-            "is development, so any program that can reach {} can read and publish in any room",
-            addresses.find(|address| is_public(address.ip()))?
+            "is development, so any program that can reach {address} can read and publish in any \
+             room{unless}"
         );
         let expected = "production, or a port that only this machine can reach";
         (self.mode == Mode::Development).then(|| Warning::new("mode", problem, expected))
     }
 
-    fn data_dir_warning(&self) -> Option<Warning> {
-        let problem = format!(
-            "is relative, which means creating an empty data directory in the working directory \
-             at startup, not beside the configuration file: `{}`",
-            self.new_data_dir.as_ref()?.display()
-        );
-        Some(Warning::new("data-dir", problem, "an absolute path"))
+    fn create_warning(&self) -> Option<Warning> {
+        let is_needless = self.creates
+            && self.mode == Mode::Production
+            && self.identity.data_dir.join(IDENTITY_FILE).exists();
+        let problem = "is set although the cluster exists, so a lost or unmounted disk would start \
+                       an empty cluster";
+        is_needless.then(|| Warning::new("create", problem, "no value after the first start"))
     }
 
     /// The node uses the lower limit, so machines of several sizes can share a file.

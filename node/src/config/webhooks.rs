@@ -1,21 +1,18 @@
 //! Webhook settings: the namespaces that applications serve over HTTP, and the signing secrets.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Uri;
-use roomcast_platform::files::{credential_lines, text};
+use roomcast_platform::files::credential_lines;
 use roomcast_platform::https::{is_http, redacted};
 use roomcast_proto::engineio::base64;
 use roomcast_types::namespace_pattern::NamespacePattern;
 
 use super::error::Invalid;
 use super::keys::WebhooksSection;
-use super::mode::Mode;
 use super::pairs;
-use super::reader::Reader;
 
 /// The prefix of a secret ("Standard Webhooks", signature scheme).
 const SECRET_PREFIX: &str = "whsec_";
@@ -25,7 +22,7 @@ const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 const SECRETS_MAX: usize = 4;
 const FORM: &str = "NAMESPACE=URL pairs separated by commas, for example \
      /orders=https://app.example/hooks,/shop-*=http://10.0.0.7/hooks";
-const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; to create \
+pub(super) const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; to create \
     a secret: echo whsec_$(openssl rand -base64 32)";
 
 /// One webhook endpoint.
@@ -58,28 +55,14 @@ impl fmt::Debug for WebhookSecret {
 }
 
 impl WebhooksSection {
-    /// The webhooks in matching order: exact names first, then patterns from longest to shortest.
-    pub(crate) fn closest_first(&self) -> Vec<Webhook> {
-        let mut hooks = self.hooks.clone();
-        hooks.sort_by_key(|hook| hook.namespaces.closeness());
-        hooks.reverse();
-        hooks
-    }
-
     /// How long one attempt may take. It leaves time for a second one before the deadline.
     pub(crate) fn timeout(&self) -> Duration {
         self.deadline / 2
     }
-
-    pub(super) fn reject_unsigned(&self, reader: &mut Reader, mode: Mode) {
-        if mode == Mode::Production && !self.hooks.is_empty() && self.secret_file.is_none() {
-            let problem = "requires webhook-secret-file in production, to sign the requests";
-            let invalid = (problem.to_owned(), format!("a file with {SECRET_FORM}"));
-            reader.reject_conflict("webhooks", &["webhook-secret-file", "mode"], invalid);
-        }
-    }
 }
 
+/// Returns the webhooks in matching order: exact names first, then patterns from longest to
+/// shortest.
 pub(super) fn hooks(text: &str) -> Result<Vec<Webhook>, Invalid> {
     let mut hooks: Vec<Webhook> = Vec::new();
     for (namespaces, url) in pairs::split(text, "a URL", FORM)? {
@@ -93,6 +76,8 @@ pub(super) fn hooks(text: &str) -> Result<Vec<Webhook>, Invalid> {
         }
         hooks.push(hook);
     }
+    hooks.sort_by_key(|hook| hook.namespaces.closeness());
+    hooks.reverse();
     Ok(hooks)
 }
 
@@ -104,34 +89,17 @@ fn hook(namespaces: &str, url: &str) -> Result<Webhook, String> {
     Ok(Webhook { namespaces, url })
 }
 
-/// Validates a file of secrets. The node reads it again when it starts.
-pub(super) fn secret_file(path: &str) -> Result<PathBuf, Invalid> {
-    secrets(path).map(|_| PathBuf::from(path))
-}
-
-/// Reads a file of secrets.
-pub(crate) fn secrets(path: &str) -> Result<Vec<WebhookSecret>, Invalid> {
-    let expected = || SECRET_FORM.to_owned();
-    let text = text::read(Path::new(path));
-    let text = text.map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
-    let lines =
-        credential_lines(&text).map_err(|problem| (format!("`{path}` {problem}"), expected()))?;
-    let secrets = lines.into_iter().map(|(line, number)| {
-        // Do not print the line, because it may be a real secret in the wrong format.
-        secret(line).ok_or_else(|| {
-            (
-                format!("`{path}` has an invalid secret in line {number}"),
-                expected(),
-            )
-        })
-    });
-    let secrets = secrets.collect::<Result<Vec<_>, Invalid>>()?;
+/// Parses a file of secrets.
+pub(super) fn secrets(text: &str) -> Result<Vec<WebhookSecret>, String> {
+    // An invalid line is not printed, because it may be a real secret in the wrong format.
+    let read = |(line, number)| {
+        secret(line).ok_or_else(|| format!("has an invalid secret in line {number}"))
+    };
+    let secrets = credential_lines(text)?.into_iter().map(read);
+    let secrets = secrets.collect::<Result<Vec<_>, _>>()?;
     match secrets.len() {
-        0 => Err((format!("`{path}` is empty"), expected())),
-        count if count > SECRETS_MAX => Err((
-            format!("`{path}` has {count} secrets"),
-            format!("at most {SECRETS_MAX}"),
-        )),
+        0 => Err("is empty".to_owned()),
+        count if count > SECRETS_MAX => Err(format!("has more than {SECRETS_MAX} secrets")),
         _ => Ok(secrets),
     }
 }
@@ -149,12 +117,7 @@ mod tests {
 
     #[test]
     fn names_win_over_patterns_and_longer_patterns_over_shorter_ones() {
-        let config = WebhooksSection {
-            hooks: hooks("/*=http://a,/shop-*=https://b/x,/shop-1=http://c:8080/").unwrap(),
-            secret_file: None,
-            deadline: Duration::ZERO,
-        };
-        let tried = config.closest_first();
+        let tried = hooks("/*=http://a,/shop-*=https://b/x,/shop-1=http://c:8080/").unwrap();
         let served = |name: &str| {
             let found = tried
                 .iter()

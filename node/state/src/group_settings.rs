@@ -129,6 +129,12 @@ impl GroupSettings {
         self.end_due_periods(now_us);
     }
 
+    /// Puts settings into effect in a group that has no events.
+    pub(crate) fn replace_without_grace(&mut self, settings: Settings) {
+        self.current = settings;
+        self.periods.clear();
+    }
+
     /// Returns whether a period has ended. The namespaces must then be reconfigured.
     pub(crate) fn end_due_periods(&mut self, now_us: u64) -> bool {
         let before = self.periods.len();

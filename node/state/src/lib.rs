@@ -38,6 +38,7 @@
 
 mod access;
 mod collections;
+mod document;
 mod effects;
 mod eviction;
 mod features;
@@ -63,6 +64,7 @@ mod work;
 mod costs;
 
 pub use access::{RevocationExtent, Revoked, RoomGrant};
+pub use document::StoredDocument;
 pub use effects::{
     AckRequest, Effect, Event, ExpiredSession, JoinOutcome, OpResult, RecentRequests, Recipients,
     Refusal, ResumeRefusal, Source, SubscriberLimit, Verdict, WindowCuts,

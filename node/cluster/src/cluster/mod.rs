@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use roomcast_engine::Engine;
 use roomcast_platform::edge;
-use roomcast_platform::late::Late;
 use roomcast_platform::limiter::{Limiter, NamespaceKey, Permit, User};
 use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
@@ -39,13 +38,14 @@ use crate::peers::gateways::GatewayDirectory;
 use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
+use crate::settings::{SETTINGS, Setting, SettingInForce};
 use crate::socket::unlogged::UnloggedClass;
 use crate::tasks::acknowledge;
 use crate::tasks::digest::{Digest, Digests};
+use crate::tasks::document::DocumentLog;
 use crate::tasks::grace::{self, GraceSummary};
 use crate::tasks::leaders::LeaderBalancer;
 use crate::tasks::pinned::{self, PinnedEvents, PinnedStates};
-use crate::tasks::settings::{OwnSettings, SettingInForce, SettingsMemory, SettingsTracker};
 use dispatcher::PeerDispatcher;
 
 /// Connects this node's sockets to its Raft groups.
@@ -73,7 +73,6 @@ pub struct ClusterParts {
     pub calls: Arc<Limiter<User>>,
     /// Each user's reads of history pages, in all groups.
     pub history_reads: Arc<Limiter<User>>,
-    settings: Late<Arc<SettingsTracker>>,
     leaders: Arc<LeaderBalancer>,
     pinned: PinnedStates,
     pub membership: MembershipChanger,
@@ -88,35 +87,21 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Starts the task that proposes changes in this node's configuration, and that tracks which
-    /// node set each cluster setting.
-    pub fn keep_settings(self: &Arc<Self>, own: OwnSettings, memory: SettingsMemory) {
-        let tracker = Arc::new(SettingsTracker::new(own, memory));
-        if self.settings.set(Arc::clone(&tracker)) {
-            edge::spawn(tracker.run(Arc::clone(&self.local)));
-        }
+    /// The replicated document.
+    #[must_use]
+    pub fn document(&self) -> DocumentLog<'_> {
+        DocumentLog(&self.local)
     }
 
-    /// Passes on this node's reloaded configuration.
-    pub fn change_settings(&self, own: OwnSettings) {
-        if let Some(tracker) = self.settings.get() {
-            tracker.change(own);
-        }
-    }
-
-    /// The cluster settings in effect, in the order of their keys. Empty until
-    /// [`Self::keep_settings`] is called.
+    /// The cluster settings in effect, in the order of their keys.
     #[must_use]
     pub fn settings_in_force(&self) -> Vec<SettingInForce> {
-        let tracker = self.settings.get();
-        tracker.map_or_else(Vec::new, |tracker| tracker.in_force(&self.local))
-    }
-
-    /// The keys of the cluster settings that this node's configuration sets.
-    #[must_use]
-    pub fn given_settings(&self) -> Vec<&'static str> {
-        let tracker = self.settings.get();
-        tracker.map_or_else(Vec::new, |tracker| tracker.given())
+        let (_, settings) = self.document().current();
+        let in_force = |key: &Setting| SettingInForce {
+            key: key.flag.to_owned(),
+            value: key.text(&settings),
+        };
+        SETTINGS.iter().map(in_force).collect()
     }
 
     /// The grace periods that run now. A gateway knows none.

@@ -32,6 +32,7 @@ impl Startup {
             peer,
             snapshot_every_entries: 1000,
             settings: Settings::DEFAULT.to_command(),
+            loader: None,
             outside: Outside::default(),
             supported_level: FEATURE_LEVEL,
             parser: Parser::Json,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use roomcast_platform::edge::{self, TcpListener};
-use roomcast_platform::late::Late;
 use roomcast_platform::limiter::table;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
@@ -31,11 +30,12 @@ use crate::peers::relay::Relay;
 use crate::peers::server_events::ServerEvents;
 use crate::propose::submissions::WriteMemory;
 use crate::propose::window::Window;
+use crate::replica::document::DocumentLoader;
 use crate::replica::updates::UpdateBudget;
 use crate::replica::{Applied, Replica};
 use crate::tasks::digest::Digests;
 use crate::tasks::erasure::Erasures;
-use crate::tasks::{backfill, expiries, leaders, migration, renewal, retention, settings};
+use crate::tasks::{backfill, document, expiries, leaders, migration, renewal, retention};
 
 /// The parameters of [`Cluster::join`].
 #[derive(Debug)]
@@ -48,9 +48,10 @@ pub struct Startup {
     pub peer: TcpListener,
     /// The number of applied entries after which a group takes a snapshot.
     pub snapshot_every_entries: u64,
-    /// The cluster settings that this node proposes when it bootstraps a group. They take effect
-    /// only through the Raft log.
+    /// The settings of a group that this node bootstraps, until the first document replaces them.
     pub settings: Settings,
+    /// Receives each version of the document.
+    pub loader: Option<Arc<dyn DocumentLoader>>,
     /// The advertised addresses, TLS, and the report of what startup waits for.
     pub outside: Outside,
     /// The highest feature level that this node agrees to.
@@ -68,9 +69,10 @@ fn new_replica(
     memory: &Memory,
     budget: &Arc<UpdateBudget>,
     turn: &Arc<tokio::sync::Mutex<()>>,
+    loader: Option<Arc<dyn DocumentLoader>>,
 ) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
     let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
-    let mut replica = Replica::new(group, effects);
+    let mut replica = Replica::new(group, effects).loading_with(loader.filter(|_| group == 0));
     if is_gateway {
         replica = replica.on_gateway(memory);
     }
@@ -98,7 +100,9 @@ impl Cluster {
         let budget = UpdateBudget::new(memory.gateway_update_bytes());
         let turn = Arc::new(tokio::sync::Mutex::new(()));
         let machine = |group| {
-            let (replica, applied) = new_replica(group, is_gateway, &memory, &budget, &turn);
+            let loader = start.loader.clone();
+            let (replica, applied) =
+                new_replica(group, is_gateway, &memory, &budget, &turn, loader);
             created.lock().push((Arc::clone(&replica), applied));
             replica as Arc<dyn StateMachine>
         };
@@ -151,7 +155,6 @@ impl Cluster {
             calls: table::CALLS_PER_USER.limiter(),
             history_reads: table::HISTORY_READS_PER_USER.limiter(),
             stream_slots: table::STREAMS.limiter_from(memory.connections.capacity()),
-            settings: Late::new(),
             leaders: Arc::default(),
             pinned: Arc::default(),
         });
@@ -193,7 +196,7 @@ impl Cluster {
             edge::spawn(
                 stopped
                     .clone()
-                    .run_until_cancelled_owned(settings::align(local())),
+                    .run_until_cancelled_owned(document::align(local())),
             );
             edge::spawn(stopped.run_until_cancelled_owned(backfill::run(local(), replicas)));
             edge::spawn(leaders::run(local(), balancer()));

@@ -46,7 +46,6 @@ use crate::propose::window::Window;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
 use crate::replica::remote::{ReadFailure, Wait};
-use crate::replica::setting_changes::Changes;
 use crate::replica::whole::WholeReplica;
 use crate::replica::{Applied, Replica};
 use crate::socket::queue_shares::QueueShares;
@@ -295,11 +294,6 @@ impl Group {
     #[must_use]
     pub fn event_bytes_max(&self) -> usize {
         self.with_settings(|settings| settings.event_bytes_max as usize)
-    }
-
-    /// Which node last changed each cluster setting.
-    pub(crate) fn setting_changes(&self) -> &Changes {
-        self.replica.changes()
     }
 
     /// The Raft log's epoch; 0 before bootstrap.

@@ -104,9 +104,9 @@ pub(crate) async fn begin(
 
 impl Feed {
     async fn queue_start(&mut self) -> Result<(), Status> {
-        let (view, origins) = self.replica.view_with_origins();
+        let view = self.replica.view();
         self.sent = view.position().index;
-        let page = edge::spawn_blocking(move || Page::encode_start(&view, origins)).await;
+        let page = edge::spawn_blocking(move || Page::encode_start(&view)).await;
         let page = page.map_err(|_| stopping())?;
         metrics::transfer_sent_bytes("state").increment(page.len() as u64);
         self.pieces.extend(pieces(page, page_bytes(&self.group)));
@@ -161,10 +161,7 @@ impl Feed {
             updates.retain(|update| update.index <= through);
         }
         let replica = &self.replica;
-        let header = replica.updates.header(|| {
-            let (view, origins) = replica.view_with_origins();
-            view.header(origins)
-        });
+        let header = replica.updates.header(|| replica.view().header());
         let header = header.changes_since(&mut self.header);
         if through == self.sent && header.is_none() {
             return Ok(());

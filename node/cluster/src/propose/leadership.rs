@@ -498,7 +498,8 @@ impl Leadership {
             .lease_table
             .lock()
             .expired(term, now, lease, &producers);
-        if !expired.is_empty() && !is_planted("dead-node-not-detached") {
+        let is_due = !expired.is_empty() && !self.replica.has_former_lease();
+        if is_due && !is_planted("dead-node-not-detached") {
             tracing::info!(
                 group = self.group,
                 count = expired.len(),

@@ -4,7 +4,7 @@
 //! gateway receives the effects from another replica, and passes them on in the same way.
 //!
 //! - `whole`: access to the whole state, which a gateway cannot obtain.
-//! - `header`: the settings, level and fences, for reads that do not wait for apply.
+//! - `header`: the settings, document, level and fences, for reads that do not wait for apply.
 //! - `queries`: runs a query on this node, or sends it to a replica.
 //! - `history`: reads events back from the log.
 //! - `copy_memory`: bounds the sessions that a gateway holds.
@@ -14,11 +14,12 @@
 //! - `remote`: carries a read to another node, and its result back.
 //! - `shared`: values that concurrent reads share.
 //! - `updates`: a replica's recent updates, and the feeds that wait for them.
-//! - `setting_changes`: which node changed each setting, and when.
+//! - `document`: passes each version of the document to the higher layers.
 //! - `apply_time`: the longest time that an entry has recently taken.
 
 pub(crate) mod apply_time;
 mod copy_memory;
+pub(crate) mod document;
 mod header;
 pub(crate) mod history;
 mod idle_streams;
@@ -26,7 +27,6 @@ mod losses;
 pub(crate) mod migration;
 pub(crate) mod queries;
 pub(crate) mod remote;
-pub(crate) mod setting_changes;
 mod shared;
 pub(crate) mod updates;
 pub(crate) mod whole;
@@ -56,11 +56,11 @@ use tonic::Status;
 
 use apply_time::{ApplyTime, BusyTime};
 use copy_memory::{CopyMemory, NoMemory};
+use document::DocumentFollower;
 use header::HeaderCopy;
 use idle_streams::IdleStreams;
 use losses::Losses;
 use migration::Migration;
-use setting_changes::Changes;
 use updates::{UpdateBudget, Updates};
 
 /// The exit code when a committed entry cannot be applied (`EX_SOFTWARE`).
@@ -131,8 +131,10 @@ pub struct Replica {
     backfilled: AtomicU64,
     losses: Opaque<parking_lot::Mutex<Losses>>,
     pub(crate) migration: Migration,
-    /// Which node last changed each of the group's settings.
-    changes: Changes,
+    /// See [`Self::has_former_lease`]. Lock it after the header.
+    former_lease_until: parking_lot::Mutex<Option<tokio::time::Instant>>,
+    /// Set in the first group.
+    follower: Option<DocumentFollower>,
     /// The index of the last applied entry.
     applied: watch::Sender<u64>,
     ticked: Notify,
@@ -171,7 +173,8 @@ impl Replica {
             backfilled: AtomicU64::new(0),
             losses: Opaque::new(parking_lot::Mutex::default()),
             migration: Migration::default(),
-            changes: Changes::default(),
+            former_lease_until: parking_lot::Mutex::default(),
+            follower: None,
             applied: watch::Sender::new(0),
             ticked: Notify::new(),
             apply_time: ApplyTime::new(),
@@ -257,11 +260,6 @@ impl Replica {
         self.with_state(LocalState::gateways)
     }
 
-    /// Which node last changed each of the group's settings.
-    pub(crate) fn changes(&self) -> &Changes {
-        &self.changes
-    }
-
     /// Bytes of commands applied by this process.
     pub(crate) fn bytes_applied(&self) -> u64 {
         self.bytes_applied.load(Ordering::Relaxed)
@@ -326,7 +324,22 @@ impl Replica {
     /// The caller holds the state's write lock.
     fn copy_header(&self, state: &LocalState) {
         let header = HeaderCopy::of(state);
-        *self.header.write() = header;
+        let mut current = self.header.write();
+        // Nobody had rights before the initial document, so nobody can keep them too long.
+        let has_replaced_one = current.document.version > 0 && !header.document.is_initial;
+        if has_replaced_one && header.settings.lease_ms < current.settings.lease_ms {
+            let former = Duration::from_millis(current.settings.lease_ms);
+            let mut until = self.former_lease_until.lock();
+            *until = (*until).max(Some(tokio::time::Instant::now() + former));
+        }
+        *current = header;
+    }
+
+    /// Whether a node that has missed a shorter lease may still trust the longer one. The leader
+    /// detaches no node meanwhile, because `roomcast apply` would stop waiting for it.
+    pub(crate) fn has_former_lease(&self) -> bool {
+        let until = *self.former_lease_until.lock();
+        until.is_some_and(|until| tokio::time::Instant::now() < until)
     }
 
     /// The Raft log's epoch; 0 before bootstrap.
@@ -372,8 +385,6 @@ impl Replica {
                     self.epoch
                         .store(state.epoch().unwrap_or(0), Ordering::Release);
                 }
-                self.changes
-                    .applied(state.current_settings(), &committed.command);
                 self.updates.applied(state, &entry);
                 self.idle_streams.lock().applied(state, &entry);
                 if entry.changes_header {
@@ -407,6 +418,9 @@ impl StateMachine for Replica {
             busy += at - began;
             self.apply_time.record(at - began);
             self.busy.add(at - began);
+            if entry.changes_header {
+                self.load_document().await;
+            }
             if entry.is_tick {
                 self.ticked.notify_waiters();
             }
@@ -455,8 +469,6 @@ impl StateMachine for Replica {
         let updates = self.updates.restored(&state);
         let former = {
             let mut current = self.state.write();
-            // Under the lock, so that a task that this wakes reads the new settings.
-            self.changes.restored(state.current_settings());
             self.migration.restored(&state);
             self.idle_streams.lock().wake_all();
             let former = std::mem::replace(&mut *current, state.into());
@@ -465,6 +477,7 @@ impl StateMachine for Replica {
         };
         // Freeing a large state is slow too, and must not hold the state's lock.
         drop(edge::spawn_blocking(move || drop((former, updates, turn))));
+        self.load_document().await;
         self.applied.send_replace(index);
         self.restores.fetch_add(1, Ordering::Release);
         self.report(Applied::Restored).await;
@@ -484,7 +497,7 @@ impl StateMachine for Replica {
         let page = Page::decode(&encoded).map_err(invalid)?;
         drop(encoded);
         let (through, is_start) = (page.mark.through, page.is_start());
-        let (origins, at) = (page.origins().map(<[_]>::to_vec), Instant::now());
+        let (has_header, at) = (page.has_header(), Instant::now());
         let (entries, before, index) = {
             let mut state = self.state.write();
             let before = state.position().index;
@@ -495,9 +508,8 @@ impl StateMachine for Replica {
             }
             self.epoch
                 .store(state.epoch().unwrap_or(0), Ordering::Release);
-            if let Some(origins) = origins {
+            if has_header {
                 self.copy_header(&state);
-                self.changes.given(state.settings(), &origins);
             }
             if is_start {
                 self.idle_streams.lock().wake_all();
@@ -510,6 +522,9 @@ impl StateMachine for Replica {
         let time = at.elapsed();
         self.apply_time.record(time);
         self.busy.add(time);
+        if has_header {
+            self.load_document().await;
+        }
         self.applied.send_replace(index);
         let mut reported = before;
         if is_start {

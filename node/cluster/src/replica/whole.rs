@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use roomcast_state::StateView;
-use roomcast_state::thin::SettingOrigin;
 
 use super::Replica;
 
@@ -40,11 +39,6 @@ impl WholeReplica {
     pub(crate) fn recheck_entries(&self) {
         self.rechecks.fetch_add(1, Ordering::Release);
     }
-
-    /// Returns a view, and the origins of its settings.
-    pub(crate) fn view_with_origins(&self) -> (StateView, Vec<SettingOrigin>) {
-        self.read(|state| (state.clone(), self.changes.origins()))
-    }
 }
 
 impl Deref for WholeReplica {
@@ -77,7 +71,7 @@ mod tests {
                 false => Replica::new(0, effects).on_gateway(&memory),
             });
             assert_eq!(replica.whole().is_some(), is_whole);
-            let start = Page::encode_start(&state, Vec::new());
+            let start = Page::encode_start(&state);
             assert_eq!(replica.apply_effects(start).await.is_err(), is_whole);
             assert_eq!(replica.whole_view().is_some(), is_whole);
         }

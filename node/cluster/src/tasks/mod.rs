@@ -7,7 +7,7 @@
 //! - `erasure`: schedules the removal of deleted and expired events from the disk.
 //! - `backfill`: fetches the events that this node lacks, and drops those that all members lack.
 //! - `expiries`: passes expired sessions to the application.
-//! - `settings`: proposes and tracks cluster settings.
+//! - `document`: commits versions of the document, and copies their settings to all groups.
 //! - `grace`: previews changes of retention, and ends their grace periods.
 //! - `digest`: hashes the state, to compare replicas.
 //! - `leaders`: balances group leadership.
@@ -16,6 +16,7 @@
 pub(crate) mod acknowledge;
 pub(crate) mod backfill;
 pub(crate) mod digest;
+pub(crate) mod document;
 pub(crate) mod erasure;
 pub(crate) mod expiries;
 pub(crate) mod grace;
@@ -24,4 +25,3 @@ pub(crate) mod migration;
 pub(crate) mod pinned;
 pub(crate) mod renewal;
 pub(crate) mod retention;
-pub(crate) mod settings;

@@ -481,16 +481,24 @@ metrics_table! {
         "Token revocations in effect, by group";
     Gauge setting(key) "roomcast_setting"
         "Cluster settings in effect, by key, in milliseconds, bytes or as a count";
-    Gauge setting_node(key) "roomcast_setting_node"
-        "ID of the node whose configuration set a cluster setting, by key; 0 if set at bootstrap \
-         or unknown";
-    Gauge setting_changed(key) "roomcast_setting_changed_timestamp_seconds"
-        "Unix time of the last change to a cluster setting, by key; 0 if unknown";
-    Gauge settings_differing() "roomcast_settings_differing"
-        "Cluster settings whose value in effect differs from this node's configuration";
-    Gauge access_differences() "roomcast_access_differences"
-        "Values of access settings that differ from the most common value among the nodes; only \
-         voters and learners compare them";
+    Gauge document_version() "roomcast_document_version"
+        "Version of the cluster's document on this node; 0 before the first one";
+    Gauge document_bytes() "roomcast_document_bytes"
+        "Size of the stored document with its files. The limit is 4 MiB";
+    Gauge document_loaded() "roomcast_document_loaded"
+        "1 while this node has a document in effect; without one, it admits nobody";
+    Gauge document_old_secret() "roomcast_document_old_secret"
+        "1 while the document is encrypted with a secret that is not this node's first one";
+    Gauge limits_pending() "roomcast_limits_pending"
+        "Lowered limits of the document that wait for `roomcast config confirm`";
+    Gauge settings_awaiting_restart() "roomcast_settings_awaiting_restart"
+        "Settings that have changed in this node's configuration file since its start";
+    Counter token_key_uses(key) "roomcast_token_key_uses_total"
+        "Accepted client tokens, by the fingerprint of the key that signed them";
+    Counter api_token_uses(token, fingerprint) "roomcast_api_token_uses_total"
+        "Authenticated API requests, by the token's name and fingerprint";
+    Counter peer_secret_uses(position) "roomcast_peer_secret_uses_total"
+        "Handshakes with other nodes, by the position of their secret in this node's list, from 1";
     Gauge config_warnings() "roomcast_config_warnings"
         "Settings of this node that are valid but almost certainly wrong";
     Gauge feature_level(group) "roomcast_feature_level"

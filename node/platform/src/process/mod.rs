@@ -92,8 +92,7 @@ pub fn end_with_parent() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Installs a SIGHUP handler for reloading the configuration. SIGHUP then no longer terminates the
-/// process.
+/// Installs a SIGHUP handler. SIGHUP then no longer terminates the process.
 ///
 /// # Errors
 /// The handler cannot be installed.

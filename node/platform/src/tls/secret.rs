@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::pki_types::PrivateKeyDer;
 
@@ -17,9 +18,14 @@ const CHARACTERS_MIN: usize = 32;
 /// Fewer distinct characters are a placeholder. Of random secrets with 32 hexadecimal digits, one
 /// in 25 million has so few.
 const DISTINCT_MIN: usize = 8;
-/// Separates these keys from others that are derived from the secret. Nodes with different values
-/// would reject each other.
-const PURPOSE: &[u8] = b"roomcast peer TLS key";
+/// These separate the keys that are derived from the secret. Nodes with different values would
+/// reject each other, and could not read a stored document.
+const PEER_PURPOSE: &[u8] = b"roomcast peer TLS key";
+const TOKEN_PURPOSE: &[u8] = b"roomcast operator token";
+const SEAL_PURPOSE: &[u8] = b"roomcast document key";
+/// The first byte of a sealed text. The salt and the ChaCha20-Poly1305 ciphertext follow.
+const SEAL_FORMAT: u8 = 1;
+const SALT_BYTES: usize = 16;
 /// The start of an Ed25519 private key in PKCS #8 (RFC 8410). The 32 bytes of the seed follow.
 const PKCS8_PREFIX: &[u8; 16] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
@@ -37,17 +43,78 @@ impl ClusterSecret {
         Self(vec![random_secret()])
     }
 
-    /// The private key of each secret, in order. There is at least one.
-    pub(super) fn keys(&self) -> impl Iterator<Item = PrivateKeyDer<'static>> {
-        self.0.iter().map(|secret| {
-            let mut seed = [0; 32];
+    /// Derives 256 bits from each secret, in order. There is at least one secret.
+    pub(super) fn derive(&self, purpose: &[u8]) -> impl Iterator<Item = [u8; 32]> {
+        self.0.iter().map(move |secret| {
+            let mut bytes = [0; 32];
             let extracted = Salt::new(HKDF_SHA256, &[]).extract(secret.as_bytes());
-            let expanded = extracted.expand(&[PURPOSE], HKDF_SHA256);
-            let filled = expanded.and_then(|key| key.fill(&mut seed));
-            filled.expect("a seed is as long as a SHA-256 hash");
-            PrivateKeyDer::Pkcs8([&PKCS8_PREFIX[..], &seed].concat().into())
+            let info = [purpose];
+            let expanded = extracted.expand(&info, HKDF_SHA256);
+            let filled = expanded.and_then(|key| key.fill(&mut bytes));
+            filled.expect("the output is as long as a SHA-256 hash");
+            bytes
         })
     }
+
+    /// The private key of each secret, in order.
+    pub(super) fn keys(&self) -> impl Iterator<Item = PrivateKeyDer<'static>> {
+        let pkcs8 = |seed: [u8; 32]| [&PKCS8_PREFIX[..], &seed].concat();
+        let seeds = self.derive(PEER_PURPOSE);
+        seeds.map(move |seed| PrivateKeyDer::Pkcs8(pkcs8(seed).into()))
+    }
+
+    /// The API token that a holder of the first secret presents. It does not reveal the secret.
+    #[must_use]
+    pub fn operator_token(&self) -> String {
+        self.operator_tokens().swap_remove(0)
+    }
+
+    /// The API token of each secret, in order.
+    #[must_use]
+    pub fn operator_tokens(&self) -> Vec<String> {
+        let text = |bytes: [u8; 32]| bytes.map(|byte| format!("{byte:02x}")).concat();
+        self.derive(TOKEN_PURPOSE).map(text).collect()
+    }
+
+    /// Encrypts a text with the secret at `index`. `salt` must be random.
+    ///
+    /// # Panics
+    /// If there are not that many secrets.
+    #[must_use]
+    pub fn seal(&self, mut text: Vec<u8>, index: usize, salt: [u8; SALT_BYTES]) -> Vec<u8> {
+        let key = self.seal_keys(&salt).swap_remove(index);
+        let sealed = key.seal_in_place_append_tag(only_nonce(), Aad::empty(), &mut text);
+        sealed.expect("the text is shorter than 256 GiB");
+        [&[SEAL_FORMAT][..], &salt, &text].concat()
+    }
+
+    /// Decrypts a text, and returns it with the index of the secret that has sealed it. Returns
+    /// `None` if no secret fits.
+    #[must_use]
+    pub fn open(&self, sealed: &[u8]) -> Option<(Vec<u8>, usize)> {
+        let rest = sealed.strip_prefix(&[SEAL_FORMAT])?;
+        let (salt, ciphertext) = rest.split_first_chunk()?;
+        let mut keys = self.seal_keys(salt).into_iter().enumerate();
+        keys.find_map(|(index, key)| {
+            let mut buffer = ciphertext.to_vec();
+            let text = key.open_in_place(only_nonce(), Aad::empty(), &mut buffer);
+            Some((text.ok()?.to_vec(), index))
+        })
+    }
+
+    fn seal_keys(&self, salt: &[u8; SALT_BYTES]) -> Vec<LessSafeKey> {
+        let key = |bytes: [u8; 32]| {
+            let key = UnboundKey::new(&CHACHA20_POLY1305, &bytes);
+            LessSafeKey::new(key.expect("the key has 256 bits"))
+        };
+        let purpose = [SEAL_PURPOSE, salt].concat();
+        self.derive(&purpose).map(key).collect()
+    }
+}
+
+/// The salt gives each text its own key, so one nonce is enough.
+fn only_nonce() -> Nonce {
+    Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
 /// Returns 256 random bits as hexadecimal digits.
@@ -96,5 +163,27 @@ impl FromStr for ClusterSecret {
 impl fmt::Debug for ClusterSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterSecret")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sealed_text_opens_only_unchanged_and_with_its_secret() {
+        let [old, new] = [random_secret(), random_secret()];
+        let secret = |text: &str| text.parse::<ClusterSecret>().unwrap();
+        let sealed = secret(&old).seal(b"plain text".to_vec(), 0, [7; SALT_BYTES]);
+        assert!(!sealed.windows(5).any(|it| it == b"plain"));
+        let rotated = secret(&format!("{new},{old}"));
+        assert_eq!(rotated.open(&sealed), Some((b"plain text".to_vec(), 1)));
+        assert_eq!(secret(&new).open(&sealed), None);
+        for index in 0..sealed.len() {
+            let mut damaged = sealed.clone();
+            damaged[index] ^= 1;
+            assert_eq!(rotated.open(&damaged), None);
+            assert_eq!(rotated.open(&sealed[..index]), None);
+        }
     }
 }

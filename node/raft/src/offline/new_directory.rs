@@ -150,8 +150,7 @@ impl NewDirectory {
     }
 
     /// The directory whose files [`Self::finish`] moves into place.
-    #[must_use]
-    pub fn unfinished(&self) -> PathBuf {
+    fn unfinished(&self) -> PathBuf {
         self.directory.dir.join(UNFINISHED)
     }
 

@@ -8,6 +8,7 @@
 //! - `bandwidth`: the rate limit for bulk transfers.
 //! - `contacts`: the reachability and the addresses of other nodes.
 //! - `prober`: the task that probes the other members.
+//! - `operator`: the calls of `roomcast apply`, which is not a node.
 //! - `handlers`: the traits that handle incoming RPCs.
 //! - `service`: dispatches each RPC to its handler.
 //! - `port`: accepts and serves connections.
@@ -27,7 +28,7 @@
 //!   writes no entry twice.
 //! - A grant is requested again from a new leader, or after a failed call.
 //! - Heartbeats, votes, lease renewals and probes are not repeated before their next interval.
-//! - A registration, tick, detach or settings change is repeated as another entry.
+//! - A registration, tick, detach or document is repeated as another entry.
 //! - A membership change is repeated while there is no leader, but not after a timeout.
 //! - A relayed event, a forwarded request and an upgrade are never repeated.
 //! - The control connection and any connection to a gateway end after 2 s of silence. Other
@@ -39,6 +40,8 @@ mod heartbeats;
 mod keepalive;
 mod liveness;
 mod peers;
+
+mod operator;
 
 mod bandwidth;
 
@@ -59,6 +62,7 @@ pub use handlers::{
     UpgradeStream,
 };
 pub(crate) use heartbeats::HeartbeatReceipt;
+pub use operator::OperatorLink;
 pub use peers::PeerAddress;
 pub use peers::{Class, Directory};
 pub(crate) use peers::{Peers, connect_lazily, peer_client};

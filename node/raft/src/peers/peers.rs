@@ -30,6 +30,7 @@ use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, PeerContact, Waits};
 use super::heartbeats::HeartbeatStream;
 use super::liveness::{Liveness, Watched};
+use super::operator::Creation;
 use super::settings::{
     CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_INTERVAL,
     KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
@@ -87,6 +88,8 @@ pub struct Peers {
     directory: Late<Arc<dyn Directory>>,
     /// Describes what this node is waiting for during startup.
     pub(crate) waits: Waits,
+    /// Whether an operator has asked for a new cluster.
+    pub(crate) creation: Creation,
     /// Reachability, and the addresses of nodes that have moved.
     pub contacts: Contacts,
     /// Lazily connected channels. A channel is replaced when the node's address changes.
@@ -124,6 +127,7 @@ impl Peers {
             learned: Mutex::default(),
             directory: Late::new(),
             waits: Waits::default(),
+            creation: Creation::default(),
             contacts: Contacts::default(),
             channels: Mutex::default(),
             lost: Mutex::default(),

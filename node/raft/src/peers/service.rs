@@ -300,6 +300,22 @@ impl Peer for PeerPort {
         self.handler.on_ask(from, request).await.map(Response::new)
     }
 
+    async fn operate(
+        &self,
+        request: Request<pb::AskRequest>,
+    ) -> Result<Response<pb::AskResponse>, Status> {
+        let response = self.handler.on_ask(0, request.into_inner()).await;
+        response.map(Response::new)
+    }
+
+    async fn create(
+        &self,
+        _request: Request<pb::CreateRequest>,
+    ) -> Result<Response<pb::CreateResponse>, Status> {
+        self.peers.creation.allow();
+        Ok(Response::new(pb::CreateResponse {}))
+    }
+
     async fn measure_state(
         &self,
         _request: Request<pb::MeasureStateRequest>,

@@ -1,7 +1,8 @@
 //! What a node with an empty data directory does: join an existing cluster, or bootstrap one.
 //!
-//! A founder that finds no cluster stores that it is *ready*, with a random token. When all
-//! founders are ready, the one with the lowest id creates the cluster from their tokens. The other
+//! A founder that finds no cluster waits until an operator asks for one, because its disk may
+//! only be missing. It then stores that it is *ready*, with a random token. When all founders
+//! are ready, the one with the lowest id creates the cluster from their tokens. The other
 //! founders enter the cluster that has their token. Any other node without a cluster on its disk
 //! is a newcomer, even if the cluster knows its id: the earlier owner of that id may have voted.
 //!
@@ -57,6 +58,8 @@ pub(crate) struct Candidate<'a> {
     pub(crate) groups: u32,
     /// Its token, after it has stored that it is ready.
     pub(crate) ready: Option<u64>,
+    /// Whether an operator has asked for a new cluster.
+    pub(crate) may_create: bool,
     /// Whether the cluster assigns its id (`seeds`), or the operator does.
     pub(crate) uses_seeds: bool,
     /// The addresses of other nodes in its configuration.
@@ -129,6 +132,13 @@ pub(crate) fn decide<'a>(me: Candidate<'_>, responses: &'a [PeerResponse]) -> St
              cluster, so this node does not bootstrap a new one. Check that both have the same \
              secret"
         ));
+    }
+    if !me.may_create {
+        return Step::Wait(
+            "`roomcast apply --create`, or `--create` for a single node, because the data \
+             directory is empty. If this node had data, check data_dir and its volume instead"
+                .to_owned(),
+        );
     }
     let Some(token) = me.ready else {
         return Step::Ready;

@@ -66,6 +66,7 @@ async fn find_cluster(
             initial_cluster: &local.initial_cluster,
             groups: ready.as_ref().map_or(config.groups, |it| it.groups),
             ready: ready.as_ref().map(|it| it.token),
+            may_create: config.creates || local.peers.creation.is_allowed(),
             uses_seeds: seeds.is_some(),
             configured: &configured,
             unknown_to: unknown_to.as_deref(),

@@ -242,6 +242,7 @@ pub(super) fn config(
     Config {
         groups: GROUPS,
         timings,
+        creates: true,
         on_fatal: Arc::new(|message: &str| panic!("{message}")),
         ..Config::small(node_id, data_dir, initial_cluster)
     }

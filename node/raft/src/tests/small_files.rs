@@ -40,12 +40,7 @@ async fn stopped() -> (Cluster, PathBuf) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_starts_with_damaged_small_files_and_repairs_them() {
     let (mut cluster, dir) = stopped().await;
-    let optional = [
-        "addresses.json",
-        "memory.json",
-        "provider-keys-0.json",
-        "settings.json",
-    ];
+    let optional = ["addresses.json", "memory.json", "provider-keys-0.json"];
     for name in optional {
         let content = json!({"2": cluster.members()[1].address});
         SmallFiles::new(&dir).replace(name, &content).unwrap();

@@ -21,8 +21,14 @@ fn the_configuration_reference_has_every_setting() {
             &mut page,
             format_args!("\n## {heading}\n\n{introduction}\n\n"),
         );
-        page += "| file key | flag and variable | default | range | commands | description |\n";
-        page += "|---|---|---|---|---|---|\n";
+        page += match section {
+            Section::Document => "| key | value | default | range | description |\n|---|",
+            _ => {
+                "| file key | flag and variable | default | range | commands | description |\n\
+                 |---|---|"
+            }
+        };
+        page += "---|---|---|---|\n";
         for key in KEYS.iter().filter(|key| key.section == section) {
             page += &setting_row(key, &command);
         }
@@ -57,21 +63,20 @@ fn describe(section: Section) -> (&'static str, &'static str) {
     match section {
         Section::Node | Section::Test => (
             "Node settings",
-            "These keys go at the top of the file, before the first table. They are not \
-             replicated.",
+            "These keys go at the top of a node's file, before the first table.",
         ),
-        Section::Cluster => (
-            "Cluster settings",
-            "These keys go in the table `[cluster]`. They are replicated: a change on any node \
-             applies to the whole cluster.",
+        Section::Document => (
+            "Document settings",
+            "These keys go at the top of the cluster's document, before the policy's tables. They \
+             have no flag and no variable, and take effect through `roomcast apply`.",
         ),
         Section::Engine => (
             "Client connection settings",
-            "These keys go in the table `[engine]`. They are not replicated.",
+            "These keys go in the table `[engine]`.",
         ),
         Section::Dev => (
             "Development cluster settings",
-            "These keys go in the table `[dev]`. They are not replicated.",
+            "These keys go in the table `[dev]`.",
         ),
     }
 }
@@ -92,6 +97,16 @@ fn setting_row(key: &Key, command: &Command) -> String {
     let literal = |text| code(text) + development.unwrap_or_default();
     let literal = key.default.as_deref().map(literal);
     let default = literal.or(default.as_deref().map(markdown));
+    if key.section == Section::Document {
+        return format!(
+            "| `{}` | `{}` | {} | {} | {}. |\n",
+            key.name(),
+            key.value.replace('|', "` or `"),
+            default.unwrap_or_default(),
+            key.range.as_deref().unwrap_or_default(),
+            markdown(&help),
+        );
+    }
     format!(
         "| `{}` | {}<br>`{}` | {} | {} | {} | {}. |\n",
         key.path(),

@@ -1,22 +1,11 @@
 //! Tests the syntax of issuers and audiences, and the keys that depend on each other.
 
 use super::*;
-use crate::config::{ServeConfig, Sources};
+use crate::config::tests::document;
 
-fn check(flags: &[(&'static str, &str)]) -> Result<JwtSettings, String> {
-    serve(flags).map(|config| config.jwt)
-}
-
-fn serve(flags: &[(&'static str, &str)]) -> Result<ServeConfig, String> {
-    let node = [
-        ("node-id", "1"),
-        ("data-dir", "roomcast-test-data"),
-        ("initial-cluster", "1=127.0.0.1:5001"),
-    ];
-    let flags = node.iter().chain(flags);
-    let flags: Vec<_> = flags.map(|(k, v)| (*k, (*v).to_owned())).collect();
-    let config = ServeConfig::check(Sources::collect(&flags, &|_| None));
-    config.map_err(|errors| errors.to_string())
+fn check(keys: &[(&str, &str)]) -> Result<JwtSettings, String> {
+    let checked = document(keys).map_err(|errors| errors.to_string());
+    checked.map(|document| document.jwt)
 }
 
 #[test]
@@ -94,14 +83,14 @@ fn a_key_set_url_belongs_to_exactly_one_issuer() {
     let url = "https://keys.example/certs?p=1";
     let read = |issuers: &str, urls: &str| {
         let prefixes = format!("{}=", issuers.replace(',', "=,"));
-        let config = serve(&[
+        let config = check(&[
             ("jwt-issuers", issuers),
             ("jwt-identity-prefixes", &prefixes),
             ("jwt-audience", "r"),
             ("jwt-jwks-urls", urls),
         ])?;
-        assert_eq!(config.jwt.jwks_url("https://b.example"), None);
-        Ok::<_, String>(config.jwt.jwks_url("a").unwrap().to_string())
+        assert_eq!(config.jwks_url("https://b.example"), None);
+        Ok::<_, String>(config.jwks_url("a").unwrap().to_string())
     };
     let two = "a,https://b.example";
     assert_eq!(read("a", url).unwrap(), url);
@@ -116,10 +105,12 @@ fn a_key_set_url_belongs_to_exactly_one_issuer() {
 
 #[test]
 fn neither_errors_nor_debug_output_show_the_credentials_of_a_url() {
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secret, format!("whsec_{}", "A".repeat(32))).unwrap();
     for (scheme, is_valid) in [("https", true), ("htps", false)] {
         let url = format!("{scheme}://u:hunter2@a.example/");
-        let config = serve(&[
-            ("mode", "development"),
+        let config = document(&[
+            ("webhook-secret-file", secret.path().to_str().unwrap()),
             ("jwt-issuers", "a"),
             ("jwt-audience", "r"),
             ("jwt-jwks-urls", &url),

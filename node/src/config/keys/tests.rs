@@ -11,9 +11,9 @@ fn names_are_unique_and_derived_from_the_flag() {
             key.flag
         );
     }
-    let retention = Key::find("retention-bytes").expect("in the table");
-    assert_eq!(retention.variable(), "ROOMCAST_RETENTION_BYTES");
-    assert_eq!(retention.path(), "cluster.retention_bytes");
+    let sessions = Key::find("sessions-max").expect("in the table");
+    assert_eq!(sessions.variable(), "ROOMCAST_SESSIONS_MAX");
+    assert_eq!(sessions.path(), "engine.sessions_max");
     assert_eq!(
         Key::find("node-id").expect("in the table").path(),
         "node_id"

@@ -8,9 +8,15 @@ use super::*;
 
 const SECRET: &str = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 /// Two sets of keys that cannot be combined.
-const CONFLICTS: [[&str; 3]; 2] = [
-    ["seeds", "bootstrap-expect", "parser"],
-    ["node-id", "initial-cluster", "allow-eio3"],
+const CONFLICTS: [[&str; 5]; 2] = [
+    ["seeds", "bootstrap-expect", "parser", "document", "create"],
+    [
+        "node-id",
+        "initial-cluster",
+        "allow-eio3",
+        "document",
+        "create",
+    ],
 ];
 
 /// Creates the files that [`VALID_VALUES`] names.
@@ -24,7 +30,6 @@ fn files() -> TempDir {
     copy("authority", tls.ca);
     write("secret", SECRET);
     write("tokens", "ops all 0123456789abcdef");
-    write("policy", "[\"/\"]\nlobby = \"join\"\n");
     CLIENT_BUNDLE_FILES.iter().for_each(|name| write(name, ""));
     dir
 }
@@ -47,15 +52,20 @@ fn serve_keys(except: &[&str]) -> Vec<&'static Key> {
 }
 
 /// A configuration in which only the keys in `except` have their defaults.
-fn changed(files: &TempDir, except: &[&str]) -> Result<ServeConfig, ConfigErrors> {
-    let flags = serve_keys(except).into_iter().map(|key| {
+fn changed(files: &TempDir, except: &[&str]) -> Result<(ServeConfig, Document), ConfigErrors> {
+    let (mut local, mut shared) = (Vec::new(), Vec::new());
+    for key in serve_keys(except) {
         let value = other_value(key).unwrap_or_else(|| panic!("VALID_VALUES lacks {}", key.flag));
-        (key.flag, value.replace('@', files.path().to_str().unwrap()))
-    });
-    let config = ServeConfig::from_settings(flags)?;
-    assert!(!format!("{config:?}").contains("0123456789abcdef"));
+        let value = &*value.replace('@', files.path().to_str().unwrap()).leak();
+        match key.section {
+            Section::Document => shared.push((key.flag, value)),
+            _ => local.push((key.flag, value)),
+        }
+    }
+    let (config, document) = (ServeConfig::from_settings(local)?, document(&shared)?);
+    assert!(!format!("{config:?} {document:?}").contains("0123456789abcdef"));
     let sources = Sources::default();
-    Ok(ServeConfig { sources, ..config })
+    Ok((ServeConfig { sources, ..config }, document))
 }
 
 #[test]
@@ -73,11 +83,13 @@ fn every_setting_changes_the_configuration() {
 #[test]
 fn replacing_a_setting_keeps_all_others() {
     let config = ServeConfig::single_node("data").with([("memory_limit", "1GiB")]);
-    let config = config.unwrap().with([("lease", "4s")]).unwrap();
+    let config = config.unwrap().with_document("lease = '4s'").unwrap();
+    let config = config.with([("zone", "west")]).unwrap();
     assert_eq!(config.memory_limit, Some(1 << 30));
     assert_eq!(config.identity.data_dir.to_str(), Some("data"));
     assert_eq!(config.mode, Mode::Development);
-    assert_eq!(config.cluster_given, ["lease"]);
+    let text = DocumentSource::Text("lease = '4s'".to_owned());
+    assert_eq!(config.document, Some(text));
     let moved = config.with([("data_dir", "other")]).unwrap();
     assert_eq!(moved.identity.data_dir.to_str(), Some("other"));
 }
@@ -86,17 +98,16 @@ fn replacing_a_setting_keeps_all_others() {
 fn the_settings_of_an_application_are_validated_like_all_others() {
     for (name, text, words) in [
         (
-            "lease",
+            "drain_timeout",
             "2h",
             "(set by the application) `2h` is out of range",
         ),
-        ("retension", "1h", "known setting; expected: `retention`"),
-        ("max_payload", "1MB", "was removed"),
         (
-            "jwt_key_file",
-            "testdata/jwt/set.json",
-            "jwt_audience is missing",
+            "sesions_max",
+            "1",
+            "known setting; expected: `sessions_max`",
         ),
+        ("max_payload", "1MB", "was removed"),
     ] {
         let errors = ServeConfig::single_node("data").with([(name, text)]);
         let errors = errors.unwrap_err().to_string();

@@ -13,24 +13,24 @@ fn collect(dir: &Path, text: &str, flags: Pairs<'_>) -> Sources {
     Sources::collect(&flags, &|_| None)
 }
 
-fn serve(dir: &Path, text: &str) -> Result<ServeConfig, String> {
-    let text = format!("node_id = 1\ninitial_cluster = \"1=127.0.0.1:1\"\n{text}");
-    ServeConfig::check(collect(dir, &text, &[])).map_err(|errors| errors.to_string())
-}
-
 #[test]
-fn the_paths_of_the_file_are_relative_to_it_except_for_the_data_directory() {
+fn the_paths_of_the_file_are_relative_to_it() {
     let dir = tempfile::tempdir().unwrap();
     // It exists only in the working directory.
     let beside = dir.path().join("Cargo.toml");
-    for key in KEYS.iter().filter(|key| key.section != Section::Test) {
-        let is_named_like_a_path = key.flag.ends_with("-file") || key.flag.ends_with("-dir");
+    for key in KEYS
+        .iter()
+        .filter(|key| ![Section::Test, Section::Document].contains(&key.section))
+    {
+        let is_named_like_a_path = ["-file", "-dir", "document"]
+            .iter()
+            .any(|end| key.flag.ends_with(end));
         assert_eq!(key.is_path(), is_named_like_a_path, "{}", key.flag);
         let resolved = |name: &str, flags: Pairs<'_>| {
             let sources = collect(dir.path(), &format!("{} = {name:?}", key.path()), flags);
             sources.get(key.flag).unwrap().text.clone()
         };
-        let expected = match key.is_path() && key.flag != "data-dir" {
+        let expected = match key.is_path() {
             true => beside.to_str().unwrap(),
             false => "Cargo.toml",
         };
@@ -43,55 +43,36 @@ fn the_paths_of_the_file_are_relative_to_it_except_for_the_data_directory() {
 }
 
 #[test]
-fn the_node_watches_the_files_that_were_found() {
+fn the_paths_of_a_document_are_relative_to_it() {
     let dir = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| {
-        std::fs::write(dir.path().join(name), text).unwrap();
-        Some(dir.path().join(name))
-    };
-    let policy = write("policy", "[\"/\"]\nlobby = \"join\"\n");
-    let secret = write("secret", "0123456789abcdef0123456789abcdef\n");
-    let text = "data_dir = \"new\"\npolicy_file = \"policy\"\njwt_secret_file = \"secret\"\n\
-        jwt_audience = \"a\"";
-    let config = serve(dir.path(), text).unwrap();
-    assert!(!config.needs_restart_for(&serve(dir.path(), text).unwrap()));
-    assert_eq!(
-        (config.policy_file, config.jwt.secret_file),
-        (policy, secret)
-    );
-}
-
-#[test]
-fn the_error_for_a_missing_file_names_its_whole_path() {
-    let dir = tempfile::tempdir().unwrap();
-    let error = serve(dir.path(), "data_dir = \"new\"\npolicy_file = \"nowhere\"").unwrap_err();
-    let beside = dir.path().join("nowhere");
-    let words = format!("`{}` cannot be read", beside.display());
+    let (file, tokens) = (dir.path().join("cluster.toml"), dir.path().join("tokens"));
+    std::fs::write(&file, "\napi_token_file = 'tokens'").unwrap();
+    let error = Bundle::read(&file, Mode::Production)
+        .unwrap_err()
+        .to_string();
+    let (file_name, tokens_name) = (file.display(), tokens.display());
+    let words = format!("({file_name}, line 2) `{tokens_name}` cannot be read");
     assert!(error.contains(&words), "{error}");
+    std::fs::write(tokens, "ops all 0123456789abcdef").unwrap();
+    let document = Document::check(&Bundle::read(&file, Mode::Production).unwrap()).unwrap();
+    assert_eq!(document.api_tokens.unwrap().counts(), (0, 1));
 }
 
 #[test]
-fn a_new_data_directory_stays_in_the_working_directory_and_is_reported() {
+fn a_changed_file_names_the_keys_that_a_restart_would_change() {
     let dir = tempfile::tempdir().unwrap();
-    let text = "data_dir = \"new\"";
-    let reported = || collect(dir.path(), text, &[]).new_data_dir_in_working_directory();
+    let node = "node_id = 1\ninitial_cluster = '1=127.0.0.1:1'\ndata_dir = 'd'\n";
+    let sources = collect(dir.path(), &format!("{node}groups = 2"), &[("zone", "a")]);
+    let config = ServeConfig::check(sources).unwrap();
+    let changed = |text: &str| {
+        std::fs::write(dir.path().join("r.toml"), format!("{node}{text}")).unwrap();
+        config.changed_on_disk()
+    };
     assert_eq!(
-        serve(dir.path(), text).unwrap().identity.data_dir,
-        Path::new("new")
+        changed("groups = 2 # two\nzone = 'hidden by the flag'"),
+        Ok(vec![])
     );
-    assert_eq!(reported(), std::path::absolute("new").ok());
-
-    let warnings = serve(dir.path(), text).unwrap().warnings();
-    assert!(warnings[0].to_string().starts_with("data_dir"));
-
-    // It may belong to another node that shares the file.
-    std::fs::create_dir(dir.path().join("new")).unwrap();
-    assert_eq!(
-        serve(dir.path(), text).unwrap().identity.data_dir,
-        Path::new("new")
-    );
-    assert_eq!(reported(), std::path::absolute("new").ok());
-
-    let existing = collect(dir.path(), "data_dir = \"src\"", &[]);
-    assert_eq!(existing.new_data_dir_in_working_directory(), None);
+    let keys = changed("[engine]\nparser = 'msgpack'").unwrap();
+    assert_eq!(keys, ["groups", "engine.parser"]);
+    assert!(changed("groups = 0").is_err() && changed("retention = '1h'").is_err());
 }

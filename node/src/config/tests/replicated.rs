@@ -1,37 +1,24 @@
-//! The replicated settings match the keys of the `[cluster]` section.
+//! The replicated settings match the keys of the document.
 
 use roomcast_cluster::SETTINGS;
 use roomcast_proto::command::Settings;
 
-use crate::config::{KEYS, Section, ServeConfig, Sources};
+use crate::config::Key;
 
-fn settings(flags: &[(&'static str, &str)]) -> Settings {
-    let node = [
-        ("node-id", "1"),
-        ("data-dir", "d"),
-        ("initial-cluster", "1=a:1"),
-    ];
-    let all = node.iter().chain(flags);
-    let all: Vec<_> = all
-        .map(|(flag, text)| (*flag, (*text).to_owned()))
-        .collect();
-    let config = ServeConfig::check(Sources::collect(&all, &|_| None)).unwrap();
-    config.cluster.to_proto()
+fn settings(keys: &[(&str, &str)]) -> Settings {
+    super::document(keys).unwrap().cluster.to_proto()
 }
 
 #[test]
-fn every_cluster_key_is_a_replicated_setting_with_the_same_default() {
-    let keys = KEYS.iter().filter(|key| key.section == Section::Cluster);
+fn every_replicated_setting_is_a_key_with_the_same_default() {
     let defaults = settings(&[]);
-    let shown: Vec<_> = SETTINGS
+    for setting in SETTINGS
         .iter()
-        .filter(|setting| setting.flag != "room-name-bytes-max")
-        .map(|setting| (setting.flag, setting.text(&defaults)))
-        .collect();
-    let expected: Vec<_> = keys
-        .map(|key| (key.flag, key.default.clone().unwrap_or_default()))
-        .collect();
-    assert_eq!(shown, expected);
+        .filter(|it| it.flag != "room-name-bytes-max")
+    {
+        let default = Key::known(setting.flag).default.clone();
+        assert_eq!(setting.text(&defaults), default.unwrap_or_default());
+    }
 }
 
 #[test]

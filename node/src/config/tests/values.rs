@@ -29,9 +29,8 @@ advertise-peer | a b:1 | `a b:1` is not a valid address =>
 zone | two words | `two words` is not a valid zone => 1 to 63 letters
 groups | 257 | `257` is out of range => 1 to 256
 mode | test | `test` is not a valid mode => production or development
-policy-file | src | `src` cannot be read: Is a directory (os error 21) => a file with a table
-policy-file | /dev/null | `/dev/null` has no namespace, so it would reject every client => a file \
-    with
+create | maybe | `maybe` is not a valid value => on or off
+derived-tls | maybe | `maybe` is not a valid value => on or off
 retention | 10 | `10` is not a valid duration => a number and a unit (ms
 retention | 0s | `0ms` is out of range => 1s to 365d
 retention-min | 366d | `366d` is out of range => off, or 1s to 365d
@@ -75,27 +74,28 @@ http-compression | on | `on` is not a valid size => off, or a number
 http-compression | 2GiB | `2GiB` is out of range => off, or 0 to 1GiB
 offsets | some | `some` is not a valid value => known or all
 http-idle-timeout | 0s | `0ms` is out of range => 1s to 1d
-backend-policies | /chat | has `/chat` without a policy => NAMESPACE=POLICY
-backend-policies | chat=wait | has `chat`, which does not start with a slash => NAMESPACE=POLICY
-backend-policies | /chat=drop | has `drop`, which is not a valid policy => NAMESPACE=POLICY
-backend-policies | /a=wait,/a=refuse | lists `/a` twice => NAMESPACE=POLICY
+backends | /chat | has `/chat` without an owner => a table of namespaces
+backends | /chat= | has `/chat` without an owner => a table of namespaces
+backends | chat=a | has `chat`, which does not start with a slash => a table of namespaces
+backends | /a=a,/a=b | lists `/a` twice => a table of namespaces
+backends | /a=shop | has the owner `shop`, so no backend could serve its namespace => the name of
 backend-call-timeout | 0s | `0ms` is out of range => 1s to 10m
 api-open | metrics,peers | has `peers`, which is not a valid value => none, or a list of
-api-open | none | closes endpoints, but there are no API tokens to access them with => api-token
-api-token-file | src | `src` cannot be read: Is a directory (os error 21) => a file whose lines
+api-token-file | src | `src` cannot be read: Is a directory (os error 21) => a readable file
+api-token-file | Cargo.toml | `Cargo.toml` needs 3 words in line 1, but has 1 => a file whose lines
 jwt-issuers | acme.eu.auth0.com | has `acme.eu.auth0.com`, which is not a valid issuer URL => URL
 jwt-issuers | http://a.example | has `http://a.example`, which does not use HTTPS => URL
 jwt-issuers | http://a.example | has `http://a.example`, which does not use HTTPS => URLs
-jwt-jwks-urls | a=https://b.example | has `a`, which is not in jwt-issuers => the URL of the key set
+jwt-jwks-urls | a=https://b.example | has `a`, which is not in jwt_issuers => the URL of the key set
 jwt-identity-claim | aud | `aud` is not a claim that identifies a user => the name of one claim
 outgoing-ca-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file
-jwt-audience | rooms | is set, but token verification is not configured => jwt-issuers, or \
-    jwt-secret
+jwt-audience | rooms | is set, but token verification is not configured => jwt_issuers, or \
+    jwt_secret
 jwt-secret-file | nowhere | `nowhere` cannot be read: No such file or directory (os error 2) => a
-jwt-key-file | src | `src` cannot be read: Is a directory (os error 21) => a file with public keys
+jwt-key-file | src | `src` cannot be read: Is a directory (os error 21) => a readable file
 jwt-cookie | a b | `a b` is not a valid cookie name => a name of letters
 jwt-lifetime-max | 366d | `366d` is out of range => 1s to 365d
-jwt-identity-prefixes | a=b | has `a`, which is not in jwt-issuers => ISSUER=PREFIX
+jwt-identity-prefixes | a=b | has `a`, which is not in jwt_issuers => ISSUER=PREFIX
 client-tls-cert-file | src | `src` cannot be read: Is a directory (os error 21) => a PEM file \
     with the certificate,
 client-tls-cert-file | Cargo.toml | `Cargo.toml` has no certificate => a PEM file with the \
@@ -111,7 +111,8 @@ trusted-proxies | 10.0.0.0/33 | has `10.0.0.0/33`, which is not an IP address or
     addresses
 webhooks | /orders | has `/orders` without a URL => NAMESPACE=URL
 webhooks | /a=ftp://b | has `ftp://b`, which is not an HTTP or HTTPS URL => NAMESPACE=URL
-webhook-secret-file | src | `src` cannot be read: Is a directory (os error 21) => whsec_ and
+webhook-secret-file | src | `src` cannot be read: Is a directory (os error 21) => a readable file
+webhook-secret-file | Cargo.toml | `Cargo.toml` has an invalid secret in line 1 => whsec_ and
 webhook-deadline | 2m | `2m` is out of range => 100ms to 1m
 counted-addresses | none | `none` is not a valid value => public or all
 sessions-per-address | 0 | `0` is out of range => off, or 1 to
@@ -160,10 +161,12 @@ trusted-proxies 10.0.0.0/8
 forwarded-header none
 seeds a.example:1,b.example:1
 bootstrap-expect 1
-policy-file @/policy
+document cluster.toml
+create on
+derived-tls on
 webhooks /a=https://a.example
 webhook-secret-file @/secret
-backend-policies /b=refuse
+backends /b=ops
 outgoing-ca-file @/authority
 admin-ui /admin
 retention-min 3m

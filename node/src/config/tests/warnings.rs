@@ -11,10 +11,9 @@ fn a_recognized_mistake_is_an_error() {
         (("retention-by-room", "/${org}#a=7d"), "`/${org}#a`"),
         (("retention-by-namespace", "/#a*=7d"), "retention_by_room"),
         (("retention-by-namespace", "/{org}=7d"), "`/{org}`"),
-        (("backend-policies", "/{org}=wait"), "`/{org}`"),
-        (("backend-policies", "/a=builtin"), "without a policy"),
-        (("admin-ui", "/admin"), "no API tokens"),
-        (("retention-bytes", "2048"), "at least event-bytes-max"),
+        (("backends", "/{org}=embedded"), "`/{org}`"),
+        (("webhooks", "/a=http://a"), "requires webhook_secret_file"),
+        (("retention-bytes", "2048"), "at least event_bytes_max"),
         (KEYS, "jwt_audience is missing"),
     ] {
         let error = only_error(&[flag], &[], "");
@@ -30,16 +29,16 @@ fn a_key_set_needs_tls_except_on_loopback() {
     };
     let error = only_error(&flags("http://a.example/keys"), &[], "");
     assert!(error.contains("does not use HTTPS"), "{error}");
-    check(&with(&flags("http://127.0.0.1:1/keys")), &[], "").unwrap();
+    document(&flags("http://127.0.0.1:1/keys")).unwrap();
 }
 
 #[test]
 fn dev_rejects_the_settings_that_it_would_ignore() {
-    let flags = [("policy-file", "p"), ("data-dir", "d"), ("groups", "1")];
+    let flags = [("zone", "a"), ("data-dir", "d"), ("groups", "1")];
     let flags = flags.map(|(flag, text)| (flag, text.to_owned()));
     let errors = DevSettings::check(Sources::collect(&flags, &|_| None)).unwrap_err();
     let keys: Vec<_> = errors.0.iter().map(|error| &error.key).collect();
-    assert_eq!(keys, ["policy_file"]);
+    assert_eq!(keys, ["zone"]);
 }
 
 fn warning_count(flags: Pairs<'_>) -> usize {

@@ -1,8 +1,9 @@
-//! Applies a change of the settings or of the feature level, and predicts the effect of a change.
+//! Applies a change of the document, the settings or the feature level, and predicts its effect.
 
 use roomcast_proto::command;
 
-use super::{EntryNotes, GroupState, StateView};
+use super::{EntryNotes, GroupState, OpContext, StateView};
+use crate::document::StoredDocument;
 use crate::features::SERVED_LEVEL_MIN;
 use crate::group_settings::GraceStatus;
 use crate::namespaces::NamespaceState;
@@ -12,19 +13,30 @@ use crate::settings::{RetentionPolicy, Settings};
 use crate::work::{Allowance, WorkMeter};
 
 impl GroupState {
+    pub(super) fn apply_document(&mut self, ctx: OpContext, apply: &command::Apply) {
+        let decides = self.data.log.identity().is_some_and(|it| it.group == 0);
+        let entry = (ctx.position.index, ctx.wall_ms);
+        if self.data.document.replace(apply, decides, entry) {
+            let settings = apply.settings.clone().unwrap_or_default();
+            self.set_settings(self.data.settings.merged(&settings), 0, !apply.is_initial);
+        }
+    }
+
     pub(super) fn configure(&mut self, configure: &command::Configure) {
         let settings = match &configure.settings {
             Some(proposed) => self.data.settings.merged(proposed),
             None if self.data.settings.grace_end_us().is_none() => return,
             None => Settings::clone(&self.data.settings),
         };
-        let now_us = self.data.log.time_us();
-        self.data.settings.replace(
-            settings,
-            configure.end_grace_through,
-            &self.data.log,
-            now_us,
-        );
+        self.set_settings(settings, configure.end_grace_through, true);
+    }
+
+    fn set_settings(&mut self, settings: Settings, end_grace_through: u64, has_grace: bool) {
+        let (log, current) = (&self.data.log, &mut self.data.settings);
+        match has_grace {
+            true => current.replace(settings, end_grace_through, log, log.time_us()),
+            false => current.replace_without_grace(settings),
+        }
         self.adopt_room_rules();
         if self.data.settings.lifecycle_records == 0 {
             self.data.records.clear();
@@ -96,6 +108,19 @@ impl GroupState {
 }
 
 impl StateView {
+    /// The version of the document that this group has.
+    #[must_use]
+    pub fn document(&self) -> &StoredDocument {
+        &self.document
+    }
+
+    /// Removes the document, for a backup. Restoring an old one would revive removed tokens.
+    #[must_use]
+    pub fn without_document(mut self) -> Self {
+        self.document.clear(self.log.index());
+        self
+    }
+
     /// Whether the group has been bootstrapped, and has left the levels that are only replayed.
     #[must_use]
     pub fn is_served(&self) -> bool {

@@ -7,6 +7,8 @@
 //! recovered. Moving all disks thus loses no session. Events within the copies keep their offsets.
 //! The server accepts their positions under the new epoch too.
 //!
+//! Both clear the document, because the lost entries may have withdrawn what it allows.
+//!
 //! If damage has caused the rollback, acknowledged entries may be missing, and no node knows their
 //! rooms. Every read that spans the new epoch's entry then reports a gap. An ordinary session is
 //! not recovered. A durable subscriber keeps its events and gets a new pid, by which an unmodified
@@ -25,6 +27,7 @@ impl GroupState {
     /// two epochs. The others may have registered to raise the feature level, and are ready.
     pub(super) fn begin_epoch(&mut self, ctx: OpContext, new: NewEpoch, effects: &mut Vec<Effect>) {
         if self.data.log.begin_epoch(new) {
+            self.data.document.clear(ctx.position.index);
             let has_written =
                 |producer: &Producer| producer.sequence > 0 || producer.suspended.is_some();
             for incarnation in self.data.producers.select(has_written) {
@@ -58,6 +61,7 @@ impl GroupState {
     /// chooses it at random, so two restores of one backup never share an epoch.
     pub fn begin_restored_log(&mut self, shared_through: u64, wall_ms: u64) {
         self.data.log.begin_restored_log(shared_through);
+        self.data.document.clear(self.data.log.index());
         // The new cluster has other nodes.
         self.data.settings.set_memory_limit(None);
         let ctx = OpContext {

@@ -16,6 +16,7 @@ impl StateView {
             "an entry has left lifecycle records unstored"
         );
         self.settings.check()?;
+        self.document.check()?;
         self.access.check()?;
         self.records.check()?;
         self.sessions.check()?;

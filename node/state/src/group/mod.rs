@@ -20,7 +20,7 @@
 //! - `moderation`, `losses`: deleting events, lifting revocations, and lost payloads.
 //! - `fences`, `purge`: namespaces that accept no operations, and the removal of their data.
 //! - `detach`: registering and detaching an incarnation.
-//! - `configure`, `memory`: changes of the settings, the feature level and the memory limit.
+//! - `configure`, `memory`: changes of the document, the feature level and the memory limit.
 //! - `epochs`: restores and rollbacks.
 //! - `old_rules`: what differs at the levels that are only replayed.
 //!
@@ -85,6 +85,7 @@ pub use self::replay::{
 };
 pub use self::rooms::TARGETS_MAX;
 use crate::access::AccessControl;
+use crate::document::StoredDocument;
 use crate::effects::{Effect, WindowCuts};
 use crate::features::{ACCEPTED_LEVEL_MAX, COMMAND_VERSION, FEATURE_LEVEL};
 use crate::group_settings::GroupSettings;
@@ -151,6 +152,7 @@ pub struct GroupState {
 pub struct StateView {
     log: LogHead,
     settings: GroupSettings,
+    document: StoredDocument,
     producers: ProducerTable,
     sessions: SessionTable,
     /// Each namespace holds its rooms and its retained events.
@@ -197,7 +199,7 @@ pub struct AppliedEntry {
     pub effects: Vec<Effect>,
     /// Whether the entry has no command.
     pub is_tick: bool,
-    /// Whether the entry may change the settings, the feature level, the fences or the nodes.
+    /// Whether the entry may change the document, the feature level, the fences or the nodes.
     pub changes_header: bool,
     /// What the size limits have evicted too early.
     pub cuts: WindowCuts,
@@ -228,6 +230,7 @@ impl GroupState {
             data: StateView {
                 log: LogHead::default(),
                 settings: GroupSettings::new(Settings::DEFAULT),
+                document: StoredDocument::default(),
                 producers: ProducerTable::default(),
                 sessions: SessionTable::default(),
                 namespaces: NamespaceTable::default(),
@@ -341,6 +344,10 @@ impl GroupState {
             Some(Body::Detach(detach)) => self.detach(ctx, detach.incarnation, effects),
             Some(Body::Configure(configure)) => {
                 self.configure(configure);
+                self.run_timers(ctx, effects);
+            }
+            Some(Body::Apply(apply)) => {
+                self.apply_document(ctx, apply);
                 self.run_timers(ctx, effects);
             }
             Some(Body::RaiseLevel(raise)) => self.raise_level(raise.feature_level),

@@ -74,6 +74,7 @@ const PARTS: &[Part] = &[
     part!(Format::of_level(10), settings: write_memory_budgets, read_memory_budgets),
     part!(Format::of_level(10), state: write_reserved_pins, read_reserved_pins),
     part!(Format::of_level(10), log: write_lost_writes, read_lost_writes),
+    part!(Format::of_level(11), document: write, read),
 ];
 
 /// Returns the format that a served level writes. A level without a part of its own keeps the

@@ -78,9 +78,7 @@ impl Cell {
         );
         self.router.route(&self.state, &applied);
         let updates = self.router.after(1, index - 1, usize::MAX).expect("no gap");
-        let header = applied
-            .changes_header
-            .then(|| self.state.header(Vec::new()));
+        let header = applied.changes_header.then(|| self.state.header());
         let entry = |index: u64| self.log.get(&index).cloned();
         let page = Page::encode(self.state.mark(index), header, &updates, entry);
         let page = Page::decode(&page.expect("the log has the events")).expect("a valid page");

@@ -1,6 +1,6 @@
 //! Compares the lookups, lists and counts that other crates read with the reference model.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proptest::prelude::*;
@@ -188,14 +188,6 @@ fn pages_of_rooms_list_the_shared_rooms_that_have_members() {
 fn the_sizes_of_namespaces_equal_a_recount() {
     after_each_step(|world| {
         let World { state, model, .. } = world;
-        let names = BTreeSet::from_iter(model.sessions.values().map(|it| &*it.namespace));
-        assert!(
-            queries::Inhabited
-                .run(state)
-                .iter()
-                .map(|it| &**it)
-                .eq(names)
-        );
         let sizes = queries::NamespaceSizes.run(state);
         for name in NAMESPACES {
             let sessions = [true, false].map(|wanted| {

@@ -7,6 +7,7 @@ mod budgets;
 mod cell;
 mod checks;
 mod dependent_publishes;
+mod documents;
 mod fences;
 mod followers;
 mod footprints;

@@ -167,7 +167,6 @@ fn an_encoded_query_shows_its_cost() {
             queries::is_slow(&query.encode()),
         )
     }
-    assert_eq!(cost(queries::Inhabited), (false, false));
     assert_eq!(
         cost(queries::ChangedMembers {
             namespace: "/".into(),

@@ -67,7 +67,7 @@ impl Replica {
         let updates = self.router.after(node, index, usize::MAX)?;
         let mark = self.state.mark(self.log.len() as u64);
         let entry = |index| self.log.get(index as usize - 1).cloned();
-        let header = self.state.header(Vec::new());
+        let header = self.state.header();
         Some(Page::encode(mark, Some(header), &updates, entry).expect("the log has the events"))
     }
 }
@@ -252,7 +252,7 @@ fn check_sizes(local: &mut LocalState, known: &BTreeSet<SocketId>, reported: &mu
 /// Returns a gateway's state after its first page.
 pub(crate) fn started(state: &GroupState) -> LocalState {
     let mut local = LocalState::default();
-    let page = Page::decode(&Page::encode_start(state, Vec::new())).expect("a valid page");
+    let page = Page::decode(&Page::encode_start(state)).expect("a valid page");
     local.apply_page(page).expect("a first page");
     local
 }
@@ -449,7 +449,6 @@ macro_rules! each_query {
         );
         let namespaces = NAMESPACES.map(Arc::from).to_vec();
         $check(state, &ActiveTopics { after, namespaces });
-        $check(state, &Inhabited);
         $check(state, &NamespaceSizes);
         $check(state, &WholeState);
     }};
@@ -613,7 +612,7 @@ fn a_gateway_that_starts_again_keeps_its_former_sessions_for_their_disconnect_ha
     let id = replica.state.sessions().next().expect("a session").id;
     let local = LocalState::from(replica.state.clone());
     let mut gateway = Gateway { node: 9, local };
-    gateway.receive(&Page::encode_start(&replica.state, Vec::new()));
+    gateway.receive(&Page::encode_start(&replica.state));
     assert!(gateway.local.take_former().is_none() && gateway.local.own_session(&id).is_some());
     assert!(!gateway.local.is_connected(&id) && !gateway.local.knows_generation(&id));
     for _ in 0..3 {
@@ -634,7 +633,7 @@ fn a_new_gateway_holds_no_sessions_but_knows_the_private_rooms_of_earlier_versio
         replica.apply(&entry);
         let (node, local) = (9, LocalState::default());
         let mut gateway = Gateway { node, local };
-        gateway.receive(&Page::encode_start(&replica.state, Vec::new()));
+        gateway.receive(&Page::encode_start(&replica.state));
         gateway.check_state(&replica.state);
         assert_eq!(gateway.local.held_count(), 0);
         // The test's ids have no check value.
@@ -656,11 +655,11 @@ fn fuzz_pages_for_a_thin_gateway() {
     for (entry, index) in sample_log().iter().zip(0..) {
         replica.apply(entry);
         match index {
-            0 => pages.push(Page::encode_start(&replica.state, Vec::new())),
+            0 => pages.push(Page::encode_start(&replica.state)),
             _ => pages.extend(replica.page(2, index)),
         }
     }
-    pages.push(Page::encode_start(&replica.state, Vec::new()));
+    pages.push(Page::encode_start(&replica.state));
     fuzz::run(1500, |mutator| {
         let at = mutator.below(pages.len());
         let mut local = LocalState::default();

@@ -316,12 +316,16 @@ impl World {
             sessions_per_identity_policy: (bytes % 3) as i32,
             ..command::Settings::default()
         };
-        let configure = command::Configure {
+        let replaces = self.state.document().version;
+        let apply = command::Apply {
+            version: replaces + 1,
+            replaces,
+            id: replaces + 1,
             settings: Some(proposed.clone()),
-            node_id: 1,
-            end_grace_through: 0,
+            document: Bytes::from_static(b"sealed"),
+            is_initial: false,
         };
-        self.apply(0, Some(Body::Configure(configure)));
+        self.apply(0, Some(Body::Apply(apply)));
         self.model.settings = self.model.settings.clone().with(&proposed);
         self.model.overrides(proposed.retention_overrides);
         self.model.room_rules = proposed.room_retentions.expect("rules").rules;

@@ -321,6 +321,9 @@ pub const RETENTION_OVERRIDES_MAX: usize = 64;
 /// Bytes of the room pattern in such an override: the longest room name and `*`. Part of the
 /// replicated format.
 pub const ROOM_PATTERN_BYTES_MAX: usize = 1_025;
+/// Bytes of the cluster's document with its files. It is one log entry, like the largest event, and
+/// holds two API tokens for each of 10,000 customers.
+pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Events queued for a socket's handler. Above this, reading from the client pauses.
 pub const SOCKET_EVENTS_QUEUED_MAX: usize = 256;
 /// Bytes of those events, with the same policy. The count alone would allow a quarter of a gigabyte
@@ -481,9 +484,6 @@ pub const BACKEND_EVENTS_MAX: usize = 256;
 /// Formerly served namespaces and patterns that are remembered, so that their clients wait for a
 /// backend instead of being told that the namespace does not exist. The oldest are evicted.
 pub const BACKEND_PATTERNS_REMEMBERED_MAX: usize = 4096;
-/// How long after its start a production node waits for a backend to register an unknown namespace.
-/// After that, clients are told that the namespace does not exist.
-pub const BACKEND_START_GRACE: Duration = Duration::from_secs(30);
 /// The default number of concurrent calls to one backend; further calls wait. It is enough to
 /// saturate a backend that responds within milliseconds.
 pub const BACKEND_WINDOW: u32 = 256;

@@ -170,6 +170,7 @@ impl Setup {
             initial_cluster: "",
             groups: 0,
             ready: (own.disk == Disk::Ready).then(|| token(slot, own.generation).into()),
+            may_create: true,
             uses_seeds: self.seeds > 0,
             configured: &configured,
             unknown_to: None,

@@ -55,6 +55,7 @@ fn first(founders: &[PeerAddress]) -> Candidate<'_> {
         initial_cluster: "",
         groups: 0,
         ready: None,
+        may_create: true,
         uses_seeds: false,
         configured: &[],
         unknown_to: None,
@@ -166,6 +167,7 @@ fn only_an_id_that_a_leader_vouches_for_joins_with_an_empty_disk() {
 fn a_caller_prevents_a_bootstrap_but_does_not_choose_the_cluster() {
     let (founders, seeds) = ([peer(1)], [peer(2)]);
     let me = Candidate {
+        may_create: true,
         uses_seeds: true,
         configured: &seeds,
         called_by: Some(9),
@@ -220,6 +222,7 @@ fn a_ready_initial_node_joins_only_the_cluster_that_has_its_token() {
 #[test]
 fn a_new_node_asks_to_join_the_oldest_serving_cluster() {
     let me = Candidate {
+        may_create: true,
         uses_seeds: true,
         ..first(&[])
     };

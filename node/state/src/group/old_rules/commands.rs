@@ -38,6 +38,7 @@ pub(in crate::group) fn omit_later_fields(
         }
         Some(Body::Configure(configure)) => omit_later_settings(level, configure.settings.as_mut()),
         Some(Body::Register(register)) if level < 3 => register.address.clear(),
+        Some(Body::Apply(_)) => *body = None,
         Some(Body::GiveNode(_)) if level < 3 => *body = None,
         Some(Body::MemoryLimit(_) | Body::NewEpoch(_)) if level < 9 => *body = None,
         Some(Body::NewEpoch(new)) if level < 10 => new.loss = 0,

@@ -44,8 +44,8 @@ pub use events::{
 pub use members::{MembersPage, MembersQuery};
 pub use payloads::Payload;
 pub use rooms::{
-    ChangedMembers, ExistingRooms, Inhabited, NamespaceSizes, RoomChanges, RoomMembers, RoomNames,
-    RoomSizes, RoomUpdate, RosterMember,
+    ChangedMembers, ExistingRooms, NamespaceSizes, RoomChanges, RoomMembers, RoomNames, RoomSizes,
+    RoomUpdate, RosterMember,
 };
 pub use rosters::{ChangedRoster, NamespaceChanges, RosterChanges, WatchedRooms};
 pub use scans::{is_long_scan, may_scan};
@@ -112,13 +112,7 @@ macro_rules! without_parameters {
     )+};
 }
 
-without_parameters!(
-    WholeState,
-    FenceStatus,
-    Inhabited,
-    NamespaceSizes,
-    NamespaceUsage
-);
+without_parameters!(WholeState, FenceStatus, NamespaceSizes, NamespaceUsage);
 
 /// Defines each query's tag on the wire and its result. The tag's range tells the query's cost.
 macro_rules! queries {
@@ -187,7 +181,6 @@ queries! {
     7 => RoomMembers: (MembersPage, Vec<Option<Status>>),
     8 => RoomNames: Vec<(Arc<str>, usize)>,
     9 => ExistingRooms: (usize, Vec<bool>),
-    10 => Inhabited: Vec<Arc<str>>,
     11 => Replay: Option<ReplayPage>,
     12 => RoomHistory: HistoryPage,
     13 => HistoryBefore: HistoryPage,

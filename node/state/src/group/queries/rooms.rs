@@ -22,16 +22,6 @@ const SEARCHED_MIN: usize = 256;
 const SEARCHED_PER_MEMBER: usize = 8;
 
 impl StateView {
-    /// Returns the names of the namespaces that have connected or away sessions, sorted.
-    #[must_use]
-    pub fn inhabited(&self) -> Vec<Arc<str>> {
-        let namespaces = self.namespaces.iter();
-        let inhabited = namespaces.filter(|namespace| !namespace.sessions.is_empty());
-        inhabited
-            .map(|namespace| Arc::clone(&namespace.name))
-            .collect()
-    }
-
     /// Whether a room has members or retained events.
     #[must_use]
     pub fn is_room(&self, namespace: &str, room: &str) -> bool {
@@ -320,16 +310,6 @@ impl ExistingRooms {
         let exists = |room: &String| state.is_room(&self.namespace, room);
         let existing = self.rooms.iter().map(exists).collect();
         (state.room_count(&self.namespace), existing)
-    }
-}
-
-/// Lists the namespaces that have sessions.
-#[derive(Debug, Clone, Copy)]
-pub struct Inhabited;
-
-impl Inhabited {
-    pub(super) fn read(self, state: &StateView) -> Vec<Arc<str>> {
-        state.inhabited()
     }
 }
 

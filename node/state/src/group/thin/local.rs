@@ -9,6 +9,7 @@ use super::copies::Change;
 use super::page::{Contents, Page, Summary};
 use super::update::EntryEffects;
 use crate::access::AccessControl;
+use crate::document::StoredDocument;
 use crate::effects::Effect;
 use crate::fences::{Fence, Fences};
 use crate::group::{GroupState, StateView};
@@ -105,7 +106,12 @@ impl LocalState {
         }
         state.log.follow_mark(mark.index, mark.log_time_us);
         thin.last_change = thin.last_change.max(mark.last_change);
-        // A feed sends the fences once, even in a header that is older than the gateway's.
+        // A feed sends each large part once, even in a header that is older than the gateway's.
+        if let Some((_, header)) = &page.header
+            && header.document.changed_at > state.document.changed_at
+        {
+            state.document = header.document.clone();
+        }
         if let Some((_, header)) = &page.header
             && header.fences.changed_at > state.access.fences().changed_at
         {
@@ -273,6 +279,12 @@ impl LocalState {
         self.thin
             .as_ref()
             .is_none_or(|thin| thin.namespaces.contains_key(namespace))
+    }
+
+    /// See [`StateView::document`].
+    #[must_use]
+    pub fn document(&self) -> &StoredDocument {
+        self.state.document()
     }
 
     /// Whether a session of any node may have changed after a position.

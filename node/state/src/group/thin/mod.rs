@@ -21,7 +21,8 @@
 //! - **Marks replace the other entries.** A mark tells the gateway that no other entry up to a
 //!   position concerns it.
 //! - **A header carries the small parts of the state:** the settings, the feature level, the
-//!   gateways' addresses and the session counts. A new gateway receives only this header, and the
+//!   gateways' addresses and the session counts. The document and the fences follow it after a
+//!   change. A new gateway receives only this header, and the
 //!   IDs of private rooms that version 0.1.0 created. Those IDs have no check value.
 //! - **Presence costs one query for all rooms.** A mark says when any session last changed. The
 //!   gateway then asks for the changes of all rooms that it watches.
@@ -38,6 +39,6 @@ mod update;
 pub use crate::sessions::copied_room_bytes;
 pub(crate) use journal::{Journal, Touch};
 pub use local::LocalState;
-pub use page::{Header, Mark, Page, SettingOrigin};
+pub use page::{Header, Mark, Page};
 pub use router::Router;
 pub use update::{EntryEffects, Update};

@@ -8,6 +8,7 @@ use roomcast_proto::kept;
 use roomcast_types::ids::{NodeId, Position, SocketId};
 
 use super::update::{EntryEffects, Update};
+use crate::document::StoredDocument;
 use crate::effects::Recipients;
 use crate::fences::Fences;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
@@ -27,17 +28,6 @@ pub struct Mark {
     pub(super) last_change: Position,
 }
 
-/// Which node last changed a setting, and when.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SettingOrigin {
-    /// The setting's flag.
-    pub flag: String,
-    /// The node, if it is known.
-    pub node: Option<NodeId>,
-    /// Unix milliseconds by the leader's clock.
-    pub at_ms: u64,
-}
-
 /// The encoded parts of the state that do not grow with the number of sessions. A header is not
 /// tied to a mark: it may be newer than the gateway's position.
 #[derive(Debug, Clone, Default)]
@@ -46,35 +36,40 @@ pub struct Header {
     pub index: u64,
     /// The contents. They are equal if nothing has changed.
     pub contents: Bytes,
-    /// The fences, which follow the contents on the wire.
+    /// The large parts, which follow the contents on the wire.
     fences: Option<Fences>,
+    document: Option<StoredDocument>,
 }
 
 impl Header {
     /// Returns this header for a gateway that was last sent `sent`, or `None` if nothing has
-    /// changed. The fences can be large, so they are included only after a change.
+    /// changed. The fences and the document can be large, so each is included only after a change.
     pub fn changes_since(mut self, sent: &mut Self) -> Option<Self> {
         let before = std::mem::replace(sent, self.clone());
         let version = before.fences.map(|it| it.changed_at);
         self.fences.take_if(|it| Some(it.changed_at) == version);
-        (self.fences.is_some() || self.contents != before.contents).then_some(self)
+        let version = before.document.map(|it| it.changed_at);
+        self.document.take_if(|it| Some(it.changed_at) == version);
+        let has_large_part = self.fences.is_some() || self.document.is_some();
+        (has_large_part || self.contents != before.contents).then_some(self)
     }
 }
 
 impl Wire for Header {
     fn put(&self, out: &mut ValueWriter) {
-        let fences = self.fences.as_ref().map(Wire::to_bytes).unwrap_or_default();
+        let large = [self.fences.to_bytes(), self.document.to_bytes()];
         out.int(self.index);
-        out.bytes(&[&self.contents[..], &fences[..]].concat());
+        out.bytes(&[&self.contents[..], &large[0], &large[1]].concat());
     }
 
-    /// Leaves the fences in the contents.
+    /// Leaves the large parts in the contents.
     fn get(from: &mut ValueReader<'_>) -> Decoded<Self> {
         let (index, contents) = Wire::get(from)?;
         Ok(Self {
             index,
             contents,
             fences: None,
+            document: None,
         })
     }
 }
@@ -85,12 +80,12 @@ pub(super) struct Contents {
     pub(super) epoch: u64,
     pub(super) lineage: Lineage,
     pub(super) settings: Settings,
-    pub(super) origins: Vec<SettingOrigin>,
     pub(super) feature_level: u32,
     pub(super) assigned_node: GivenNode,
     pub(super) summary: Summary,
-    /// The default if the header has none.
+    /// The defaults if the header has none.
     pub(super) fences: Fences,
+    pub(super) document: StoredDocument,
 }
 
 /// What a gateway knows about the sessions of other nodes.
@@ -112,10 +107,9 @@ pub(super) struct Start {
 }
 
 wire_struct! { Mark { through, index, log_time_us, last_change } }
-wire_struct! { SettingOrigin { flag, node, at_ms } }
 wire_struct! {
     Contents {
-        epoch, lineage, settings, origins, feature_level, assigned_node, summary; skip fences
+        epoch, lineage, settings, feature_level, assigned_node, summary; skip fences, document
     }
 }
 wire_struct! { Summary { gateways, connected, away, last_event } }
@@ -133,9 +127,8 @@ impl Contents {
         let mut from = ValueReader::new(bytes);
         let mut contents = Self::get(&mut from)?;
         contents.settings.retention_grace_ms = read_grace_ms(&mut from)?;
-        if !from.is_empty() {
-            contents.fences = Wire::get(&mut from)?;
-        }
+        contents.fences = Option::get(&mut from)?.unwrap_or_default();
+        contents.document = Option::get(&mut from)?.unwrap_or_default();
         from.finish().map(|()| contents)
     }
 }
@@ -157,21 +150,22 @@ impl StateView {
 
     /// Encodes the header. It visits every namespace.
     #[must_use]
-    pub fn header(&self, origins: Vec<SettingOrigin>) -> Header {
+    pub fn header(&self) -> Header {
         let contents = Contents {
             epoch: self.log.identity().map_or(0, |identity| identity.epoch),
             lineage: self.log.lineage().clone(),
             settings: Settings::clone(&self.settings),
-            origins,
             feature_level: self.feature_level(),
             assigned_node: self.log.assigned_node(),
             summary: self.summary(),
             fences: self.access.fences().clone(),
+            document: self.document.clone(),
         };
         Header {
             index: self.log.index(),
             contents: contents.encode(),
             fences: Some(contents.fences).filter(|it| it.changed_at > 0),
+            document: Some(contents.document).filter(|it| it.changed_at > 0),
         }
     }
 
@@ -216,17 +210,12 @@ pub struct Page {
 impl Page {
     /// Encodes the first page for a gateway without a state. It visits every room.
     #[must_use]
-    pub fn encode_start(state: &StateView, origins: Vec<SettingOrigin>) -> Bytes {
+    pub fn encode_start(state: &StateView) -> Bytes {
         let start = state.log.identity().cloned().map(|identity| Start {
             identity,
             private_rooms: state.unchecked_private_rooms(),
         });
-        (
-            start,
-            state.mark(state.log.index()),
-            Some(state.header(origins)),
-        )
-            .to_bytes()
+        (start, state.mark(state.log.index()), Some(state.header())).to_bytes()
     }
 
     /// Encodes a later page. `entry` returns the log entry of an update that has events.
@@ -295,9 +284,9 @@ impl Page {
         self.start.is_some()
     }
 
-    /// Returns the origins of the settings, if the page has a header.
+    /// Whether the page has a header.
     #[must_use]
-    pub fn origins(&self) -> Option<&[SettingOrigin]> {
-        Some(&self.header.as_ref()?.1.origins)
+    pub fn has_header(&self) -> bool {
+        self.header.is_some()
     }
 }

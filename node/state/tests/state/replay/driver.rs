@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use roomcast_proto::command::{Command, command::Body};
 use roomcast_state::{COMMAND_VERSION, Effect, GroupState, OpResult, Verdict};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use crate::{print, script};
 
@@ -116,7 +116,7 @@ impl Replay {
             let mut raised = self.state.clone();
             let applied = raised.apply_command(self.index() + 1, &raise);
             applied.expect("a known command");
-            self.digest.update(&raised.hash().to_le_bytes());
+            self.digest.update(&hash_without_document(&raised));
         }
     }
 
@@ -148,6 +148,14 @@ impl Replay {
         assert!(self.snapshots.is_empty(), "{:?}", self.snapshots);
         format!("{} {:016x}", self.name, self.digest.digest())
     }
+}
+
+/// The pinned hashes cover format 13. Format 14 appends the document, which no old log has.
+fn hash_without_document(state: &GroupState) -> [u8; 16] {
+    let encoded = state.encode();
+    let earlier = encoded.strip_suffix(&[0; 6]).expect("no document");
+    let parts = earlier.strip_prefix(b"RCGS\x0e").expect("format 14");
+    xxh3_128(&[b"RCGS\x0d", parts].concat()).to_le_bytes()
 }
 
 /// Returns an effect as a transcript shows it, and the results that a transcript omits.

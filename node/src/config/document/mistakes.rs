@@ -1,14 +1,19 @@
 //! Rejects settings that are valid one by one, but that open access or lose events by mistake.
+//!
+//! Only `roomcast apply` looks for these, so a new check never makes a stored document unreadable.
+
+use std::collections::BTreeSet;
 
 use roomcast_platform::https::redacted;
 use roomcast_types::units::show_bytes;
 
-use super::error::Invalid;
-use super::jwt::{AUDIENCE_FORM, SOURCES};
-use super::reader::Reader;
-use super::{Mode, Policy, ServeConfig};
+use super::Document;
 use crate::auth::policy::has_placeholder;
 use crate::auth::tokens::is_safe_source;
+use crate::config::error::Invalid;
+use crate::config::jwt::{AUDIENCE_FORM, SOURCES};
+use crate::config::reader::Reader;
+use crate::config::{BackendOwners, Mode, Scope, webhooks};
 
 struct Mistake {
     flag: &'static str,
@@ -32,7 +37,7 @@ impl Mistake {
     }
 }
 
-impl ServeConfig {
+impl Document {
     /// Records an error for each mistake.
     pub(super) fn reject_mistakes(&self, reader: &mut Reader) {
         for mistake in self.mistakes() {
@@ -44,8 +49,10 @@ impl ServeConfig {
         let single = [
             self.missing_audience(),
             self.key_set_without_tls(),
-            self.builtin_without_policy(),
-            self.locked_admin_ui(),
+            self.backend_and_webhook(),
+            self.unknown_owner(),
+            self.reserved_token_name(),
+            self.unsigned_webhooks(),
             self.retention_below_one_event(),
         ];
         let patterns = self.patterns().into_iter().filter_map(of_pattern);
@@ -66,29 +73,48 @@ impl ServeConfig {
             "has `{}`, which does not use HTTPS, so an attacker on that network could forge tokens",
             redacted(urls.find(|url| !is_safe_source(url))?)
         );
-        let expected = "an https URL, a loopback address, or the keys in jwt-key-file";
+        let expected = "an https URL, a loopback address, or the keys in jwt_key_file";
         Some(Mistake::new("jwt-jwks-urls", &[], problem, expected))
     }
 
-    fn builtin_without_policy(&self) -> Option<Mistake> {
-        let mut fallbacks = self.backends.policies.iter();
-        let (namespaces, _) = fallbacks.find(|(_, policy)| *policy == Policy::Builtin)?;
-        let problem = format!(
-            "has builtin for `{}`, but the built-in handler allows nothing without a policy",
-            namespaces.as_str()
-        );
-        let expected = "a policy-file that lists the namespace and its rooms";
-        let others = &["mode", "policy-file"];
-        (self.mode == Mode::Production && self.policy_file.is_none())
-            .then(|| Mistake::new("backend-policies", others, problem, expected))
+    fn backend_and_webhook(&self) -> Option<Mistake> {
+        let mut patterns = self.backends.iter().map(|(pattern, _)| pattern);
+        let both = patterns.find(|it| self.webhooks.iter().any(|hook| hook.namespaces == **it))?;
+        let problem = format!("has `{}`, which is also in webhooks", both.as_str());
+        let expected = "one owner for each namespace";
+        Some(Mistake::new("backends", &[], problem, expected))
     }
 
-    fn locked_admin_ui(&self) -> Option<Mistake> {
-        let is_locked = self.mode == Mode::Production && self.api.tokens.is_none();
-        let problem = "would reject all logins, because there are no API tokens";
-        let others = &["mode", "api-token-file"];
-        (self.observing.admin_ui.is_some() && is_locked)
-            .then(|| Mistake::new("admin-ui", others, problem, "api-token-file as well"))
+    /// Without API tokens, a development cluster cannot tell its callers apart.
+    fn unknown_owner(&self) -> Option<Mistake> {
+        if self.mode == Mode::Development && self.api_tokens.is_none() {
+            return None;
+        }
+        let principals = self.api_tokens.iter().flat_map(|it| it.principals());
+        let backends = principals.filter(|it| it.scopes.has(Scope::Backend));
+        let mut names = BTreeSet::from_iter(backends.map(|it| it.name.as_str()));
+        names.insert(BackendOwners::EMBEDDED);
+        let mut owners = self.backends.iter().flat_map(|(_, owners)| owners);
+        let owner = owners.find(|owner| !names.contains(owner.as_str()))?;
+        let problem = format!("has the owner `{owner}`, so no backend could serve its namespace");
+        let expected = "the name of a token in api_token_file that has the scope backend";
+        let others = &["api-token-file"];
+        Some(Mistake::new("backends", others, problem, expected))
+    }
+
+    fn reserved_token_name(&self) -> Option<Mistake> {
+        let mut principals = self.api_tokens.as_ref()?.principals();
+        let problem = "has a token named `embedded`, which `backends` reserves for applications";
+        (principals.any(|it| it.name == BackendOwners::EMBEDDED))
+            .then(|| Mistake::new("api-token-file", &[], problem, "another name"))
+    }
+
+    fn unsigned_webhooks(&self) -> Option<Mistake> {
+        let is_unsigned = !self.webhooks.is_empty() && self.webhook_secrets.is_empty();
+        let problem = "requires webhook_secret_file in production, to sign the requests";
+        let expected = format!("a file with {}", webhooks::SECRET_FORM);
+        (self.mode == Mode::Production && is_unsigned)
+            .then(|| Mistake::new("webhooks", &["webhook-secret-file"], problem, &expected))
     }
 
     /// Finds a size whose unit is missing or wrong.
@@ -97,7 +123,7 @@ impl ServeConfig {
         (bytes < u64::from(self.cluster.event_bytes_max)).then(|| {
             let size = show_bytes(bytes);
             let problem = format!("is {size}, so one event could evict a namespace's history");
-            let expected = "at least event-bytes-max, for example 256MiB";
+            let expected = "at least event_bytes_max, for example 256MiB";
             Mistake::new("retention-bytes", &["event-bytes-max"], problem, expected)
         })
     }
@@ -112,11 +138,11 @@ impl ServeConfig {
             let pattern = format!("{}#{}", rule.namespaces, rule.rooms);
             all.push(("retention-by-room", pattern));
         }
-        for hook in &self.webhooks.hooks {
+        for hook in &self.webhooks {
             all.push(("webhooks", hook.namespaces.as_str().to_owned()));
         }
-        for (namespaces, _) in &self.backends.policies {
-            all.push(("backend-policies", namespaces.as_str().to_owned()));
+        for (namespaces, _) in self.backends.iter() {
+            all.push(("backends", namespaces.as_str().to_owned()));
         }
         all
     }

@@ -1,0 +1,129 @@
+//! Keeps a cluster's document equal to a file.
+//!
+//! A watcher applies at its start, after each change of its files, and whenever the cluster has no
+//! document. It yields to another writer, so an old watcher cannot undo its successor, and a manual
+//! repair stays.
+
+use std::time::Duration;
+
+use roomcast_platform::edge;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::messages::ApplyError;
+use super::operator::{Operator, RETRY_PAUSE};
+use crate::config::{Bundle, Document, DocumentSource, Mode};
+
+/// How often the files and the cluster's version are read.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The most attempts with an unknown outcome that a watcher recognizes as its own.
+const ATTEMPTS_MAX: usize = 16;
+
+/// The task behind `roomcast apply --watch`.
+#[derive(Debug)]
+pub(crate) struct Watcher {
+    source: DocumentSource,
+    mode: Mode,
+    operator: Operator,
+    /// It ends when the watcher has seen a cluster, so that lost disks create no second one.
+    creates: bool,
+    confirms: bool,
+    /// The last version that is known to be in effect.
+    confirmed: Option<u64>,
+    /// The digests of that version, and of the later attempts.
+    own: Vec<Vec<u8>>,
+    state: watch::Sender<Result<u64, String>>,
+}
+
+impl Watcher {
+    pub(crate) fn new(
+        source: DocumentSource,
+        mode: Mode,
+        operator: Operator,
+        creates: bool,
+        confirms: bool,
+    ) -> Self {
+        Self {
+            source,
+            mode,
+            operator,
+            creates,
+            confirms,
+            confirmed: None,
+            own: Vec::new(),
+            state: watch::Sender::new(Err("the document is being applied".to_owned())),
+        }
+    }
+
+    /// The version that has the file's contents and is in effect, or why there is none.
+    pub(crate) fn state(&self) -> watch::Receiver<Result<u64, String>> {
+        self.state.subscribe()
+    }
+
+    /// Runs until it is dropped. It logs each change of its state.
+    pub(crate) async fn run(mut self) {
+        loop {
+            let outcome = self.step().await;
+            let is_waiting = matches!(outcome, Err(ApplyError::Unavailable(_)));
+            let state = outcome.map_err(|error| error.to_string());
+            if *self.state.borrow() != state {
+                match &state {
+                    Ok(version) => tracing::info!(version, "the document is in effect"),
+                    Err(reason) if is_waiting => tracing::info!(reason, "waiting for the cluster"),
+                    Err(reason) => tracing::warn!(reason, "the document is not in effect"),
+                }
+                self.state.send_modify(|it| *it = state);
+            }
+            sleep(if is_waiting { RETRY_PAUSE } else { INTERVAL }).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<u64, ApplyError> {
+        let bundle = self.read().await?;
+        let current = self.operator.current(self.creates).await?;
+        self.creates = false;
+        let digest = bundle.digest();
+        match (&current.digest, self.confirmed) {
+            (Some(theirs), Some(version)) if *theirs == digest => {
+                if version == current.version && current.has_callers_secret {
+                    return Ok(version);
+                }
+            }
+            (Some(theirs), Some(_)) if !self.own.contains(theirs) => {
+                return Err(ApplyError::Invalid(format!(
+                    "another writer has applied version {}; restart this one to replace it",
+                    current.version
+                )));
+            }
+            _ => {}
+        }
+        if !self.own.contains(&digest) {
+            self.own.truncate(ATTEMPTS_MAX);
+            self.own.push(digest.clone());
+        }
+        let applied = self
+            .operator
+            .commit(&bundle, current.version, self.confirms);
+        let applied = applied.await?;
+        for limit in &applied.pending {
+            let (key, wanted) = (&limit.key, &limit.wanted);
+            tracing::warn!(key, wanted, "a limit waits for `roomcast config confirm`");
+        }
+        (self.confirmed, self.own) = (Some(applied.version), vec![digest]);
+        Ok(applied.version)
+    }
+
+    /// A document that is new is validated here, so that its errors name the file.
+    async fn read(&self) -> Result<Bundle, ApplyError> {
+        let (source, mode, known) = (self.source.clone(), self.mode, self.own.clone());
+        let read = edge::spawn_blocking(move || {
+            let bundle = source.read(mode)?;
+            match known.contains(&bundle.digest()) {
+                true => Ok(bundle),
+                false => Document::check(&bundle).map(|_| bundle),
+            }
+        });
+        let stopping = |_| ApplyError::Unavailable("the process is stopping".to_owned());
+        (read.await.map_err(stopping)?).map_err(|errors| ApplyError::Invalid(errors.to_string()))
+    }
+}
