@@ -3,7 +3,9 @@
 use std::io;
 
 use roomcast_platform::shutdown::Tasks;
-use roomcast_platform::tls::{API_PROTOCOLS, CLIENT_PROTOCOLS, MemberTls, TlsPort};
+use roomcast_platform::tls::{
+    API_PROTOCOLS, CLIENT_PROTOCOLS, DerivedAuthorities, MemberTls, TlsPort,
+};
 
 use crate::config::ServeConfig;
 
@@ -22,10 +24,20 @@ impl PortTls {
     /// A file is unusable, or the secret is missing. The error names its configuration key.
     pub(super) fn open(config: &ServeConfig) -> io::Result<Self> {
         let tls = &config.tls;
+        let secret = tls.secret.as_ref().filter(|_| tls.is_derived);
+        let authorities = secret.map(DerivedAuthorities::new);
         let port = |name, key: &'static str, files: &Option<_>, protocols| {
-            let files = files.clone();
-            let opened = files.map(|files| TlsPort::open(name, key, files, protocols));
-            opened.transpose().map_err(invalid_setting(key))
+            let opened = match (files.clone(), &authorities) {
+                (Some(files), _) => {
+                    TlsPort::open(name, key, files, protocols).map_err(invalid_setting(key))
+                }
+                (None, Some(authorities)) => {
+                    TlsPort::derived(name, authorities, &hosts(config), protocols)
+                        .map_err(invalid_setting("derived-tls"))
+                }
+                (None, None) => return Ok(None),
+            };
+            opened.map(Some)
         };
         let (client, api) = ("client-tls-cert-file", "api-tls-cert-file");
         config.require_secret().map_err(io::Error::other)?;
@@ -61,6 +73,16 @@ impl PortTls {
             tasks.spawn(port.clone().watch(tasks.token()));
         }
     }
+}
+
+/// The IP addresses and the DNS name at which a client can reach this node.
+fn hosts(config: &ServeConfig) -> Vec<String> {
+    let listen = &config.listen;
+    let ips = [listen.client, listen.api, listen.peer].map(|address| address.ip());
+    let ips = ips.into_iter().filter(|ip| !ip.is_unspecified());
+    let advertised = config.identity.address.rsplit_once(':');
+    let advertised = advertised.map(|(host, _)| host.trim_matches(['[', ']']).to_owned());
+    ips.map(|ip| ip.to_string()).chain(advertised).collect()
 }
 
 fn invalid_setting(key: &'static str) -> impl Fn(String) -> io::Error {

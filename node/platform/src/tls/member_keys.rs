@@ -10,6 +10,7 @@ use rustls::{
 };
 
 use super::provider::provider;
+use crate::metrics;
 
 /// The public keys that a node accepts. rustls passes a raw public key as a certificate.
 #[derive(Debug)]
@@ -24,11 +25,15 @@ impl MemberKeys {
         Self { keys, algorithms }
     }
 
+    fn index_of(&self, key: &[u8]) -> Option<usize> {
+        self.keys.iter().position(|known| **known == *key)
+    }
+
     /// The peer receives this error as the alert `access_denied`.
     fn verify_key(&self, key: &[u8]) -> Result<(), Error> {
-        match self.keys.iter().any(|known| **known == *key) {
-            true => Ok(()),
-            false => Err(CertificateError::ApplicationVerificationFailure.into()),
+        match self.index_of(key) {
+            Some(_) => Ok(()),
+            None => Err(CertificateError::ApplicationVerificationFailure.into()),
         }
     }
 
@@ -38,8 +43,14 @@ impl MemberKeys {
         key: &[u8],
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let key = SubjectPublicKeyInfoDer::from(key);
-        verify_tls13_signature_with_raw_key(message, &key, signature, &self.algorithms)
+        let info = SubjectPublicKeyInfoDer::from(key);
+        let valid =
+            verify_tls13_signature_with_raw_key(message, &info, signature, &self.algorithms)?;
+        // Anybody can present a public key. Only the signature proves the secret.
+        if let Some(index) = self.index_of(key) {
+            metrics::peer_secret_uses((index + 1).to_string()).increment(1);
+        }
+        Ok(valid)
     }
 }
 

@@ -7,6 +7,7 @@
 //! - `stream`: a TCP stream with optional TLS.
 //! - `bounded`: bounds the send buffer of a client's connection.
 //! - `secret`: the cluster secret, and the keys that are derived from it.
+//! - `derived`: the CA that is derived from the secret, for the client and API ports.
 //! - `members`, `member_keys`, `member_stream`: mutual TLS between nodes, with those keys.
 //! - `mismatch`: explains why two nodes cannot authenticate each other.
 //! - `trust`: client TLS for outgoing HTTP requests.
@@ -18,6 +19,7 @@ mod provider;
 mod validity;
 
 mod bounded;
+mod derived;
 mod port;
 
 mod members;
@@ -46,6 +48,7 @@ mod tests;
 pub use bounded::BoundedTls;
 pub use certificate::CertificateFiles;
 pub use certificate::{chain, pair, private_key, roots};
+pub use derived::{DERIVED_NAME, DerivedAuthorities};
 pub use member_stream::MemberStream;
 pub use members::MemberTls;
 pub use port::TlsPort;

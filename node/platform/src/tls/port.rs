@@ -7,13 +7,14 @@ use std::time::SystemTime;
 use rustls::ServerConfig;
 use rustls::crypto::ring::Ticketer;
 use rustls::server::ResolvesServerCert;
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::certificate::{CertificateFiles, watch};
+use super::derived::DerivedAuthorities;
 use super::failure::handshake;
 use super::provider::provider;
 use super::validity::{ReloadGuard, describe, verify_without_roots};
@@ -25,13 +26,20 @@ pub const CLIENT_PROTOCOLS: &[&str] = &["http/1.1"];
 /// ALPN protocols of the API port. gRPC needs HTTP/2.
 pub const API_PROTOCOLS: &[&str] = &["h2", "http/1.1"];
 
-/// The reloadable TLS configuration of a port. Clones share it.
+/// The TLS configuration of a port. Clones share it.
 #[derive(Debug, Clone)]
 pub struct TlsPort {
     /// The port's label in metrics and log lines.
     name: &'static str,
-    files: CertificateFiles,
-    current: Watched<PortConfig>,
+    source: Source,
+}
+
+#[derive(Debug, Clone)]
+enum Source {
+    /// The operator's certificate, which is reloaded.
+    Files(CertificateFiles, Watched<PortConfig>),
+    /// A certificate that the node has issued to itself.
+    Derived(Arc<ServerConfig>),
 }
 
 pub(super) struct PortConfig {
@@ -56,12 +64,24 @@ impl TlsPort {
             let guard = ReloadGuard::default();
             move || load(&files, protocols, &guard)
         };
-        let current = Watched::open(key, paths, read)?;
-        Ok(Self {
-            name,
-            files,
-            current,
-        })
+        let source = Source::Files(files, Watched::open(key, paths, read)?);
+        Ok(Self { name, source })
+    }
+
+    /// Issues the port's certificate under the first of a cluster's CAs. `hosts` are the IP
+    /// addresses and DNS names of the node.
+    ///
+    /// # Errors
+    /// A host cannot be written into a certificate.
+    pub fn derived(
+        name: &'static str,
+        authorities: &DerivedAuthorities,
+        hosts: &[String],
+        protocols: &[&str],
+    ) -> Result<Self, String> {
+        let certificate = Arc::new(authorities.issue(hosts)?);
+        let source = Source::Derived(server_config(certificate, protocols)?);
+        Ok(Self { name, source })
     }
 
     /// Checks the files as a reload does, which is stricter than [`Self::open`]. Blocks.
@@ -74,14 +94,9 @@ impl TlsPort {
 
     /// Reloads changed files and reports the certificate's expiry until `stop` is cancelled.
     pub async fn watch(self, stop: CancellationToken) {
-        watch(
-            self.name,
-            &self.files,
-            &self.current,
-            |now| now.expires,
-            stop,
-        )
-        .await;
+        if let Source::Files(files, current) = &self.source {
+            watch(self.name, files, current, |now| now.expires, stop).await;
+        }
     }
 
     /// Performs the server handshake with the current certificate, with a timeout.
@@ -92,7 +107,10 @@ impl TlsPort {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let config = Arc::clone(&self.current.get().config);
+        let config = match &self.source {
+            Source::Files(_, current) => Arc::clone(&current.get().config),
+            Source::Derived(config) => Arc::clone(config),
+        };
         handshake(self.name, TlsAcceptor::from(config).accept(stream)).await
     }
 }
@@ -109,7 +127,14 @@ pub(super) fn load(
             format!("`{}` {problem}", files.certificate.display())
         }),
     )?;
-    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(certificate.key));
+    Ok(PortConfig {
+        config: server_config(certificate.key, protocols)?,
+        expires: certificate.expires,
+    })
+}
+
+fn server_config(key: Arc<CertifiedKey>, protocols: &[&str]) -> Result<Arc<ServerConfig>, String> {
+    let resolver: Arc<dyn ResolvesServerCert> = Arc::new(SingleCertAndKey::from(key));
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
@@ -123,8 +148,5 @@ pub(super) fn load(
     // replaced whenever the certificate is reloaded.
     config.ticketer = Ticketer::new().map_err(|error| error.to_string())?;
     config.send_tls13_tickets = 1;
-    Ok(PortConfig {
-        config: Arc::new(config),
-        expires: certificate.expires,
-    })
+    Ok(Arc::new(config))
 }

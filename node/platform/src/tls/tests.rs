@@ -43,6 +43,27 @@ async fn round_trip(port: &TlsPort, trust: &Trust, host: &str) -> Result<(), Str
 }
 
 #[tokio::test]
+async fn a_derived_certificate_is_valid_for_its_node_and_under_its_first_secret() {
+    let [old, new] = [random_secret(), random_secret()];
+    let authorities = |text: &str| DerivedAuthorities::new(&text.parse().unwrap());
+    let hosts = ["10.0.0.11", "node-1.example"].map(str::to_owned);
+    let own = authorities(&format!("{new},{old}"));
+    let port = TlsPort::derived("api", &own, &hosts, API_PROTOCOLS).unwrap();
+
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, authorities(&format!("{old},{new}")).pem()).unwrap();
+    let both = Trust::file(file.path()).unwrap();
+    for host in [&hosts[0], &hosts[1], DERIVED_NAME, "localhost", "::1"] {
+        assert_eq!(round_trip(&port, &both, host).await, Ok(()), "{host}");
+    }
+    let other_node = round_trip(&port, &both, "10.0.0.12").await.unwrap_err();
+    assert!(other_node.contains("not valid for name"), "{other_node}");
+    let only_old = Trust::derived(&authorities(&old));
+    let unknown = round_trip(&port, &only_old, "localhost").await.unwrap_err();
+    assert!(unknown.contains("UnknownIssuer"), "{unknown}");
+}
+
+#[tokio::test]
 async fn new_connections_get_a_changed_certificate_unless_it_is_invalid() {
     let directory = tempfile::tempdir().unwrap();
     let (old, new) = (Authority::new(), Authority::new());

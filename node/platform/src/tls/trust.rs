@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::certificate::roots;
+use super::derived::DerivedAuthorities;
 use super::provider::provider;
 
 /// A set of trusted CAs. The server's host name is verified against its certificate.
@@ -34,6 +35,19 @@ impl Trust {
     /// This machine has no root certificates.
     pub fn system() -> Result<Self, String> {
         Self::system_and(RootCertStore::empty(), true)
+    }
+
+    /// Trusts only a cluster's derived CAs, so a server that passes has the cluster secret.
+    #[must_use]
+    pub fn derived(authorities: &DerivedAuthorities) -> Self {
+        Self::of(authorities.roots()).expect("the provider has the default TLS versions")
+    }
+
+    /// Trusts this machine's root certificates and a cluster's derived CAs.
+    #[must_use]
+    pub fn system_and_derived(authorities: &DerivedAuthorities) -> Self {
+        let trust = Self::system_and(authorities.roots(), false);
+        trust.expect("the provider has the default TLS versions")
     }
 
     /// Trusts this machine's root certificates and `roots`. With `needs_tls`, there must be some.
