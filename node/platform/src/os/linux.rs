@@ -3,6 +3,8 @@
 use std::fs::{File, read_to_string};
 use std::io;
 use std::num::NonZeroUsize;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -37,6 +39,10 @@ pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
         Err(Errno::EOPNOTSUPP | Errno::ENOSYS) => portable::preallocate(file, len),
         result => Ok(result?),
     }
+}
+
+pub(super) fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
 }
 
 pub(super) fn resident_bytes() -> Option<u64> {

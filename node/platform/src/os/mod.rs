@@ -14,6 +14,7 @@ mod portable;
 
 use std::fs::File;
 use std::io;
+use std::os::unix::net::SocketAddr;
 
 use nix::sys::statvfs::fstatvfs;
 pub(crate) use portable::peak_resident_bytes;
@@ -49,6 +50,14 @@ pub fn uncache(file: &File, offset: u64, len: u64) {
 pub fn free_bytes(file: &File) -> io::Result<u64> {
     let space = fstatvfs(file)?;
     Ok(space.blocks_available() as u64 * space.fragment_size() as u64)
+}
+
+/// Returns the address of a Unix socket in the abstract namespace.
+///
+/// # Errors
+/// The name is too long, or the system has no such namespace.
+pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    dispatch!(abstract_socket(name))
 }
 
 /// Returns the resident memory of this process, if the system reports it.

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::os::unix::net::SocketAddr;
 
 use nix::errno::Errno;
 use nix::sys::resource::{UsageWho, getrusage};
@@ -19,6 +20,11 @@ pub(super) fn preallocate(file: &File, len: u64) -> io::Result<()> {
         return Err(Errno::ENOSPC.into());
     }
     file.set_len(len)
+}
+
+/// POSIX names a socket only by a path.
+pub(super) fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// POSIX reports only the peak.
