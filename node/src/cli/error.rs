@@ -2,6 +2,8 @@
 
 use roomcast_platform::request::RequestError;
 
+use super::known_cluster::LookupError;
+
 /// Why a command that calls the API port failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OperatorError {
@@ -32,6 +34,21 @@ pub(crate) enum OperatorError {
     Ca {
         /// The problem.
         wrong: String,
+    },
+    /// The configuration that names the cluster is invalid.
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    /// None of the configuration's nodes responded.
+    #[error("no node of the cluster responded\n  {}", .failures.join("\n  "))]
+    NoNode {
+        /// The error of each node.
+        failures: Vec<String>,
+    },
+    /// The command acts on one node, and the configuration names several.
+    #[error("flag --api is missing; expected: the node to act on: {}", .addresses.join(", "))]
+    WhichNode {
+        /// The API ports of the seeds.
+        addresses: Vec<String>,
     },
     /// The node did not respond.
     #[error(transparent)]

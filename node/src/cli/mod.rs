@@ -3,6 +3,9 @@
 //! Each command is a module with an `Args` type, which holds its flags and help, and a `run`
 //! function:
 //!
+//! - `init`, `install`: write the files of a new cluster, and set up a node under systemd.
+//! - `apply`: change the cluster's document.
+//! - `ca`: print the CA certificates that are derived from the cluster secret.
 //! - `serve`, `dev`: run a node, or a development cluster.
 //! - `config`: check a configuration, and confirm a change.
 //! - `status`, `explain`, `check`, `alerts`: diagnose a cluster.
@@ -20,18 +23,23 @@
 //! - `api_client`: the HTTP client for the API port.
 //! - `error`: the error of the commands that call the API port.
 //! - `fences`: reads and changes a cell's fences.
+//! - `known_cluster`: finds the cluster's addresses and secret in a node's configuration.
+//! - `signer`: signs client tokens with the key that the document names.
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
 //!
 //! The tests also generate the manual's reference of commands and settings.
 //!
 //! The exit code is 0 for success and 1 for a failure. It is 2 for invalid usage or configuration,
-//! and 3 if `status --check` found only warnings or `client` may have missed events.
+//! and 3 if `status --check` found only warnings, `client` may have missed events, or a limit that
+//! `apply` lowered waits for its confirmation.
 
 mod add_node;
 mod alerts;
 pub(crate) mod api_client;
+mod apply;
 mod backup;
+mod ca;
 pub(crate) mod check;
 mod client;
 mod completions;
@@ -41,6 +49,9 @@ mod drain;
 mod error;
 mod explain;
 mod fences;
+mod init;
+mod install;
+mod known_cluster;
 mod namespace;
 mod policy;
 mod pre_stop;
@@ -51,6 +62,7 @@ mod revocations;
 mod runtime;
 mod serve;
 mod settings;
+mod signer;
 mod snapshot;
 mod split;
 mod status;
@@ -91,16 +103,20 @@ const EXIT_INVALID: u8 = 2;
 /// All commands, in the order of `--help`.
 #[derive(Debug, Subcommand)]
 enum Command {
+    Init(init::Args),
+    Install(install::Args),
+    Apply(apply::Args),
+    Status(status::Args),
+    Check(check::Args),
+    Token(token::Args),
     Serve(serve::Args),
     Dev(dev::Args),
     Config(config::Args),
-    Status(status::Args),
     Explain(explain::Args),
     Drain(drain::Args),
     TransferLeader(transfer_leader::Args),
     Snapshot(snapshot::Args),
     PreStop(pre_stop::Args),
-    Check(check::Args),
     Client(client::Args),
     Backup(backup::Args),
     Restore(restore::Args),
@@ -108,8 +124,8 @@ enum Command {
     Revocations(revocations::Args),
     Namespace(namespace::Args),
     Split(split::Args),
-    Token(token::Args),
     Policy(policy::Args),
+    Ca(ca::Args),
     Alerts(alerts::Args),
     AddNode(add_node::Args),
     RemoveNode(remove_node::Args),
@@ -119,6 +135,9 @@ enum Command {
 impl Command {
     fn run(self) -> Result<ExitCode, Failure> {
         match self {
+            Self::Init(args) => print(&init::run(&args)?)?,
+            Self::Install(args) => print(&install::run(&args)?)?,
+            Self::Apply(args) => return apply::run(&args),
             Self::Serve(args) => serve::run(args)?,
             Self::Dev(args) => dev::run(&args)?,
             Self::Config(args) => block_on(config::run(&args))?,
@@ -146,6 +165,7 @@ impl Command {
             Self::Split(args) => print(&block_on(split::run(&args))?)?,
             Self::Token(args) => print(&token::run(&args)?)?,
             Self::Policy(args) => print(&policy::run(&args)?)?,
+            Self::Ca(args) => print(&ca::run(&args)?)?,
             Self::Alerts(_) => print(&alerts::run())?,
             Self::AddNode(args) => print(&block_on(add_node::run(&args))?)?,
             Self::RemoveNode(args) => print(&block_on(remove_node::run(&args))?)?,

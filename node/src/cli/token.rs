@@ -1,17 +1,20 @@
 //! `roomcast token`: signs a client token as an application's server would, for trials and tests.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::socketio::tree::Literal;
 use serde_json::{Map, Value, json};
 
-use crate::auth::jwt;
-use crate::auth::tokens::jwt_signing_secret;
+use super::Failure;
+use super::signer::{TokenRules, TokenSigner};
 use crate::config::{identity_claim, parse};
 
 const SECRET_FILE: &str = "secret-file";
+const KEY_FILE: &str = "key-file";
+/// The lifetime without `--ttl`, as its help says.
+const LIFETIME: Duration = Duration::from_secs(3600);
 const CLAIM: &str = "claim";
 const CLAIM_JSON: &str = "claim-json";
 /// Claims that `--claim` cannot set, each with what to use instead.
@@ -31,44 +34,35 @@ pub(crate) struct TokenError {
     expected: String,
 }
 
-// The flag that `roomcast token` and `roomcast policy check` share.
-#[derive(Debug, clap::Args)]
-pub(super) struct IdentityClaim {
-    /// The node's --jwt-identity-claim
-    #[arg(
-        id = "identity-claim",
-        long = "identity-claim",
-        value_name = "CLAIM",
-        env = "ROOMCAST_JWT_IDENTITY_CLAIM",
-        hide_env_values = true,
-        default_value = jwt::SUBJECT,
-        value_parser = |text: &str| identity_claim(text).map_err(|(problem, _)| problem)
-    )]
-    pub(super) name: String,
-}
-
 /// Sign and print a token (JWT) that a client can connect with
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The node's --jwt-secret-file. The first secret signs the token. To create the file:
-    /// `openssl rand -hex 32 > jwt-secret`
-    #[arg(
-        id = SECRET_FILE,
-        long = SECRET_FILE,
-        value_name = "FILE",
-        env = "ROOMCAST_JWT_SECRET_FILE",
-        hide_env_values = true
-    )]
-    secret_file: String,
+    /// The cluster's document, which names the key, the audience and the identity claim [default:
+    /// ./cluster.toml]
+    #[arg(long, value_name = "FILE")]
+    document: Option<PathBuf>,
+    /// P-256 private key that signs the token with ES256 [default: the document's jwt_key_file
+    /// with the extension .key, or jwt.key beside the document]
+    #[arg(id = KEY_FILE, long = KEY_FILE, value_name = "FILE", conflicts_with = SECRET_FILE)]
+    key_file: Option<PathBuf>,
+    /// File whose first secret signs the token with HS256 [default: the document's
+    /// jwt_secret_file]
+    #[arg(id = SECRET_FILE, long = SECRET_FILE, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
     /// User that the token identifies (the sub claim and the identity claim)
     #[arg(long, value_name = "USER")]
     sub: String,
-    #[command(flatten)]
-    identity_claim: IdentityClaim,
-    /// Lifetime of the token
-    #[arg(long, value_name = "TIME", default_value = "1h")]
-    ttl: String,
-    /// Audience of the token (the aud claim), to match the node's --jwt-audience
+    /// Claim that identifies the user, besides sub [default: the document's jwt_identity_claim]
+    #[arg(
+        long,
+        value_name = "CLAIM",
+        value_parser = |text: &str| identity_claim(text).map_err(|(problem, _)| problem)
+    )]
+    identity_claim: Option<String>,
+    /// Lifetime of the token [default: 1h, or the document's jwt_lifetime_max if that is shorter]
+    #[arg(long, value_name = "TIME")]
+    ttl: Option<String>,
+    /// Audience of the token (the aud claim) [default: the document's first jwt_audience]
     #[arg(long, value_name = "AUDIENCE", allow_hyphen_values = true)]
     aud: Vec<String>,
     /// Additional claim. A value with a comma becomes a list: `teams=red,blue` or `teams=red,`
@@ -80,26 +74,41 @@ pub(super) struct Args {
 }
 
 /// Returns the signed token.
-pub(super) fn run(args: &Args) -> Result<String, TokenError> {
-    let claims = claims(args, unix_time())?;
-    let secret = jwt_signing_secret(Path::new(&args.secret_file));
-    let secret = secret.map_err(|problem| invalid_flag(SECRET_FILE, problem))?;
-    Ok(jwt::sign(&claims, &secret))
+pub(super) fn run(args: &Args) -> Result<String, Failure> {
+    let rules = TokenRules::find(args.document.as_deref(), None)?;
+    let claims = claims(args, &rules, unix_time())?;
+    let signer = match (&args.key_file, &args.secret_file) {
+        (Some(path), _) => {
+            TokenSigner::private_key(path).map_err(|it| invalid_flag(KEY_FILE, it))?
+        }
+        (_, Some(path)) => TokenSigner::secret(path).map_err(|it| invalid_flag(SECRET_FILE, it))?,
+        (None, None) => rules.signer()?.ok_or(
+            "no signing key was found; run this command in the folder that `roomcast init` wrote, \
+             or pass --document, --key-file or --secret-file",
+        )?,
+    };
+    Ok(signer.sign(claims))
 }
 
-fn claims(args: &Args, now: Duration) -> Result<Map<String, Value>, TokenError> {
-    let ttl = parse::duration(&args.ttl).filter(|ttl| !ttl.is_zero());
-    let ttl = ttl.ok_or_else(|| {
-        let problem = format!("`{}` is not a valid duration", args.ttl);
-        invalid_flag("ttl", (problem, parse::DURATION_FORM.to_owned()))
-    })?;
+fn claims(
+    args: &Args,
+    rules: &TokenRules,
+    now: Duration,
+) -> Result<Map<String, Value>, TokenError> {
+    let given = args.ttl.as_deref().map(|text| {
+        let ttl = parse::duration(text).filter(|ttl| !ttl.is_zero());
+        let problem = format!("`{text}` is not a valid duration");
+        ttl.ok_or_else(|| invalid_flag("ttl", (problem, parse::DURATION_FORM.to_owned())))
+    });
+    let ttl = given.unwrap_or_else(|| Ok(rules.lifetime(LIFETIME)))?;
     if args.sub.is_empty() {
         let problem = ("is empty".to_owned(), "a user name or ID".to_owned());
         return Err(invalid_flag("sub", problem));
     }
-    let mut claims = Map::new();
-    claims.insert("sub".to_owned(), args.sub.clone().into());
-    claims.insert(args.identity_claim.name.clone(), args.sub.clone().into());
+    let mut claims = rules.claims(&args.sub);
+    if let Some(name) = &args.identity_claim {
+        claims.insert(name.clone(), args.sub.clone().into());
+    }
     claims.insert("iat".to_owned(), now.as_secs().into());
     claims.insert("exp".to_owned(), (now + ttl).as_secs().into());
     match args.aud.as_slice() {
@@ -200,6 +209,27 @@ mod tests {
             "odd": { "$serde_json::private::RawValue": "[1]" },
         });
         assert_eq!(Value::Object(claims), expected);
+    }
+
+    #[test]
+    fn the_document_gives_the_secret_the_audience_the_identity_claim_and_the_longest_lifetime() {
+        let folder = tempfile::tempdir().unwrap();
+        let (document, secret) = (folder.path().join("cluster.toml"), "1".repeat(64));
+        let text = "jwt_secret_file = 'secret'\njwt_audience = ['azp=app', 'rooms']\n\
+            jwt_identity_claim = 'uid'\njwt_lifetime_max = '10m'";
+        std::fs::write(&document, text).unwrap();
+        std::fs::write(folder.path().join("secret"), &secret).unwrap();
+        let text = run(&["--sub=u42", "--document", document.to_str().unwrap()]).unwrap();
+        let token = UnverifiedToken::read(&text).unwrap();
+        let proof = token.verify_signature(&Keys::secrets(&secret).unwrap());
+        let SignatureCheck::Valid(verified) = proof else {
+            panic!("the document's secret has signed: {proof:?}");
+        };
+        assert_eq!(verified.expires_s, verified.issued_s.unwrap() + 600);
+        let claims = verified.claims.all();
+        assert_eq!([&claims["azp"], &claims["uid"]], ["app", "u42"]);
+        let error = run(&["--sub=u42"]).unwrap_err();
+        assert!(error.starts_with("no signing key was found"), "{error}");
     }
 
     #[test]

@@ -20,7 +20,11 @@ pub fn read_large(path: &Path, bytes_max: u64) -> Result<String, String> {
     decode(&read_up_to(path, bytes_max)?)
 }
 
-fn decode(bytes: &[u8]) -> Result<String, String> {
+/// Decodes the bytes of a file, as [`read`] does.
+///
+/// # Errors
+/// As for [`read`].
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
     if text.contains('\0') {
         return Err("is binary, or UTF-16 without a byte-order mark: save it as UTF-8".to_owned());

@@ -1,27 +1,31 @@
 //! The HTTP client for a node's API port.
 //!
 //! - `download`: a response that is read in chunks.
+//! - `endpoint`: chooses the node, the CAs and the operator token.
 
 pub(super) mod download;
+mod endpoint;
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use http::StatusCode;
 use roomcast_platform::printable;
 use roomcast_platform::request::{ApiRequest, request_trusting};
-use roomcast_platform::tls::Trust;
 use roomcast_proto::socketio::tree;
 use roomcast_types::limits;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tokio::sync::OnceCell;
 
 use self::download::Download;
+use self::endpoint::{Endpoint, without_scheme};
 use super::error::OperatorError;
+use super::known_cluster::ConfigFlag;
 use super::text::escape_strings;
 use crate::api::http::BACKUP_PATH;
 use crate::api::http::scope_of;
-use crate::config::{ApiTokens, Scope, host_port};
+use crate::config::{ApiTokens, Scope};
 use crate::diagnostics::percent_encode;
 
 /// Slightly longer than the API port's own response timeout.
@@ -30,23 +34,28 @@ const API_TIMEOUT: Duration = Duration::from_secs(65);
 const ERROR_BYTES_MAX: usize = 64 * 1024;
 /// The largest page that every list allows.
 const PAGE_ITEMS: usize = 1000;
-const HTTPS: &str = "https://";
+/// The API port of a node with the default settings.
+const DEFAULT_API: &str = "127.0.0.1:4000";
 
-/// The client for a node's API port, and the flags that configure it. The CA and token files are
-/// read again for each request.
+/// The client for a node's API port, and the flags that configure it. All requests go to the node
+/// that the first one has chosen. The token file is read again for each request.
 #[derive(Debug, clap::Args)]
 pub(super) struct ApiClient {
     #[arg(
         long,
         value_name = "HOST:PORT",
-        default_value = "127.0.0.1:4000",
-        help = "Address of the node's API port. Use https://HOST:PORT if it has TLS"
+        help = "Address of a node's API port. Use https://HOST:PORT if it has TLS [default: a node \
+            of the configuration, or 127.0.0.1:4000]"
     )]
-    api: String,
-    /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs]
+    api: Option<String>,
+    #[command(flatten)]
+    config: ConfigFlag,
+    /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs, and
+    /// the CA that is derived from the cluster secret]
     #[arg(id = "ca-file", long, value_name = "FILE")]
     ca_file: Option<String>,
-    /// File with an API token. The node's own --api-token-file works too
+    /// File with an API token. The document's api_token_file works too [default: the operator
+    /// token, which is derived from the cluster secret]
     #[arg(
         id = "token-file",
         long,
@@ -55,21 +64,39 @@ pub(super) struct ApiClient {
         hide_env_values = true
     )]
     token_file: Option<String>,
+    /// Whether `api` belongs to another cluster than the configuration.
+    #[arg(skip)]
+    is_foreign: bool,
+    #[arg(skip)]
+    endpoint: OnceCell<Endpoint>,
 }
 
 impl ApiClient {
     pub(super) fn new(api: String, ca_file: Option<String>, token_file: Option<String>) -> Self {
         Self {
-            api,
+            api: Some(api),
+            config: ConfigFlag::default(),
             ca_file,
             token_file,
+            is_foreign: false,
+            endpoint: OnceCell::new(),
         }
     }
 
-    /// A client for another cluster, with the same CAs and by default the same tokens.
+    /// Takes the secret from this configuration file, as with `--config`.
+    pub(super) fn with_config(mut self, path: Option<PathBuf>) -> Self {
+        self.config = ConfigFlag { path };
+        self
+    }
+
+    /// A client for another cluster, with the same CA file and by default the same token file. It
+    /// never sends this cluster's operator token.
     pub(super) fn for_other(&self, api: &str, token_file: Option<&str>) -> Self {
         let token_file = token_file.or(self.token_file.as_deref()).map(str::to_owned);
-        Self::new(api.to_owned(), self.ca_file.clone(), token_file)
+        Self {
+            is_foreign: true,
+            ..Self::new(api.to_owned(), self.ca_file.clone(), token_file)
+        }
     }
 
     pub(super) async fn add_node(
@@ -89,18 +116,21 @@ impl ApiClient {
     }
 
     pub(super) async fn drain(&self) -> Result<(), OperatorError> {
+        self.choose_own_node()?;
         self.call("/v1/drain", Some(&json!({}))).await.map(drop)
     }
 
     pub(super) async fn snapshot(&self, group: Option<u64>) -> Result<Value, OperatorError> {
+        self.choose_own_node()?;
         let body = json!({ "group": group });
         self.call("/v1/snapshot", Some(&body)).await
     }
 
     /// Starts the download of a backup.
     pub(super) async fn backup(&self) -> Result<Download, OperatorError> {
-        let (address, trust) = self.endpoint()?;
-        let token = self.token(Scope::Operate)?;
+        let endpoint = self.endpoint().await?;
+        let (address, trust) = (&endpoint.address, endpoint.trust.as_ref());
+        let token = self.token(endpoint, Scope::Operate)?;
         let body = json!({});
         let request = ApiRequest {
             path: BACKUP_PATH,
@@ -108,7 +138,7 @@ impl ApiClient {
             token: token.as_deref(),
         };
         let idle_timeout = limits::BACKUP_STALL_TIMEOUT;
-        let mut download = Download::start(&address, trust.as_ref(), request, idle_timeout).await?;
+        let mut download = Download::start(address, trust, request, idle_timeout).await?;
         if download.status == StatusCode::OK {
             return Ok(download);
         }
@@ -164,21 +194,28 @@ impl ApiClient {
         })
     }
 
-    /// The `HOST:PORT` in `--api`, which may be written as a URL.
+    /// The `HOST:PORT` of the node. Without `--api`, it is known only after the first request.
     pub(super) fn address(&self) -> String {
-        let address = self.api.trim_start_matches("http://");
-        let address = address.trim_start_matches(HTTPS);
-        address.trim_end_matches('/').to_owned()
+        match self.endpoint.get() {
+            Some(endpoint) => endpoint.address.clone(),
+            None => without_scheme(self.api.as_deref().unwrap_or(DEFAULT_API)),
+        }
+    }
+
+    /// Like [`Self::address`], before the first request.
+    pub(super) async fn chosen_address(&self) -> Result<String, OperatorError> {
+        Ok(self.endpoint().await?.address.clone())
     }
 
     /// Sends a POST with `body`, or a GET if there is none.
     async fn call(&self, path: &str, body: Option<&Value>) -> Result<Value, OperatorError> {
-        let (address, trust) = self.endpoint()?;
-        let token = self.token(scope_of(path.split('?').next().unwrap_or_default()))?;
+        let endpoint = self.endpoint().await?;
+        let (address, trust) = (endpoint.address.clone(), endpoint.trust.as_ref());
+        let scope = scope_of(path.split('?').next().unwrap_or_default());
+        let token = self.token(endpoint, scope)?;
         let token = token.as_deref();
         let request = ApiRequest { path, body, token };
-        let (status, bytes) =
-            request_trusting(&address, trust.as_ref(), request, API_TIMEOUT).await?;
+        let (status, bytes) = request_trusting(&address, trust, request, API_TIMEOUT).await?;
         let response = tree::read_unbounded(&bytes)
             .map_err(|source| OperatorError::Foreign { address, source })?;
         match status.is_success() {
@@ -187,31 +224,40 @@ impl ApiClient {
         }
     }
 
-    /// The validated address, and the CAs to trust if the port has TLS.
-    fn endpoint(&self) -> Result<(String, Option<Trust>), OperatorError> {
-        let trust = self.trust().map_err(|wrong| OperatorError::Ca { wrong })?;
-        let address = self.address();
-        host_port(&address).map_err(|(wrong, right)| OperatorError::Address { wrong, right })?;
-        Ok((address, trust))
+    async fn endpoint(&self) -> Result<&Endpoint, OperatorError> {
+        self.endpoint.get_or_try_init(|| self.choose()).await
     }
 
-    /// TLS is used if `--ca-file` is given, or if `--api` is an `https` URL.
-    fn trust(&self) -> Result<Option<Trust>, String> {
-        match &self.ca_file {
-            Some(path) => Trust::file(Path::new(path))
-                .map(Some)
-                .map_err(|problem| format!("`{path}` {problem}")),
-            None if self.api.starts_with(HTTPS) => Trust::system()
-                .map(Some)
-                .map_err(|problem| format!("is missing, and {problem}")),
-            None => Ok(None),
+    async fn choose(&self) -> Result<Endpoint, OperatorError> {
+        let ca_file = self.ca_file.as_deref();
+        let cluster = match &self.api {
+            _ if self.is_foreign => None,
+            Some(_) => self.config.find_optional()?,
+            None => self.config.find()?,
+        };
+        if let (None, Some(cluster)) = (&self.api, &cluster) {
+            return Endpoint::any(cluster, ca_file).await;
         }
+        let api = self.api.as_deref().unwrap_or(DEFAULT_API);
+        Endpoint::given(api, ca_file, cluster.as_ref(), self.config.is_named()).await
     }
 
-    /// Chooses a token that has `scope`, because the file may be the node's own list of tokens.
-    fn token(&self, scope: Scope) -> Result<Option<String>, OperatorError> {
+    /// Prepares a request that acts on the node that receives it, so that no other node may stand
+    /// in for it.
+    fn choose_own_node(&self) -> Result<(), OperatorError> {
+        if self.api.is_none()
+            && let Some(cluster) = self.config.find()?
+        {
+            let own = Endpoint::own(&cluster, self.ca_file.as_deref())?;
+            self.endpoint.set(own).ok();
+        }
+        Ok(())
+    }
+
+    /// Chooses a token that has `scope`, because the file may be the document's list of tokens.
+    fn token(&self, endpoint: &Endpoint, scope: Scope) -> Result<Option<String>, OperatorError> {
         let Some(path) = self.token_file.as_deref().filter(|path| !path.is_empty()) else {
-            return Ok(None);
+            return Ok(endpoint.operator_token.clone());
         };
         let token = ApiTokens::read_for_caller(path, scope);
         let token = token.map_err(|(wrong, right)| OperatorError::Token { wrong, right })?;
@@ -228,7 +274,7 @@ fn response_error(status: StatusCode, response: &Value) -> OperatorError {
     let message = response["error"]["message"].as_str();
     let mut message = printable::line(message.unwrap_or("no reason given"));
     if status == StatusCode::UNAUTHORIZED {
-        message.push_str("; pass an API token with --token-file");
+        message.push_str("; pass an API token with --token-file, or node.toml with --config");
     }
     OperatorError::Refused {
         status: status.as_u16(),

@@ -85,7 +85,7 @@ pub(crate) enum BackupCommandError {
 pub(super) async fn run(args: &Args) -> Result<Option<String>, Failure> {
     match &args.command {
         None => {
-            let target = target(args)?;
+            let target = target(args).await?;
             Ok(write(args, target).await?)
         }
         Some(Command::Verify { file }) => Ok(Some(report(file, &verify(file)?))),
@@ -99,14 +99,14 @@ pub(super) async fn run(args: &Args) -> Result<Option<String>, Failure> {
     }
 }
 
-fn target(args: &Args) -> Result<Target, Failure> {
+async fn target(args: &Args) -> Result<Target, Failure> {
     let to = args.to.as_deref().expect("clap requires this flag");
     match args.keep {
         None => Ok(Target::of(to)),
         Some(keep) if Path::new(to).is_dir() => Ok(Target::Folder {
             folder: PathBuf::from(to),
             keep,
-            source: args.client.address(),
+            source: args.client.chosen_address().await?,
         }),
         Some(_) => {
             let expected = "an existing directory, because --keep is set";

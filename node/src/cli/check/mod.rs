@@ -1,18 +1,21 @@
 //! `roomcast check`: tests a cluster from outside, as a client, through any load balancer.
 //!
 //! - `target`: what to check, the clients and the errors.
+//! - `lookup`: finds a node, its CA and a client token without flags.
 //! - `round_trip`: the default check, with one client on each transport.
 //! - `watch`: the long-running check (`--for`) with many clients.
 //! - `tally`: counts lost, duplicated and reordered events.
 
+mod lookup;
 mod round_trip;
 mod tally;
 mod target;
 mod watch;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(super) use lookup::NAMESPACE;
 use roomcast_platform::files::credential_lines;
 use roomcast_platform::https::redacted;
 use roomcast_platform::process::EndSignals;
@@ -21,6 +24,8 @@ use target::CheckFailure;
 pub(crate) use target::{CheckError, Target};
 pub(crate) use watch::watch;
 
+use super::known_cluster::{ConfigFlag, LookupError};
+use super::signer::TokenRules;
 use crate::config::parse;
 
 /// The name of the events that a check publishes.
@@ -34,16 +39,24 @@ const FOR: &str = "for";
 /// Test a cluster as a client: connect, join a room, publish and receive
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// URL of a node, a load balancer or the public endpoint
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:3000")]
-    url: String,
-    /// Namespace to connect to. The built-in handler must serve it
-    #[arg(long, value_name = "NAME", default_value = "/")]
-    namespace: String,
+    /// URL of a node, a load balancer or the public endpoint [default: a node of the
+    /// configuration, or port 3000 of this machine]
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    #[command(flatten)]
+    config: ConfigFlag,
+    /// The cluster's document, with whose key the check signs its own client token [default:
+    /// cluster.toml beside the configuration, or ./cluster.toml]
+    #[arg(long, value_name = "FILE")]
+    document: Option<PathBuf>,
+    /// Namespace to connect to. The built-in handler must serve it [default: /roomcast-check if
+    /// the document has it and the check can sign a token, otherwise /]
+    #[arg(long, value_name = "NAME")]
+    namespace: Option<String>,
     /// Room to join and publish to [default: a new random room, or lobby if the policy forbids it]
     #[arg(long, value_name = "NAME")]
     room: Option<String>,
-    /// File with the client token to connect with, for production
+    /// File with the client token to connect with, instead of one that the check signs
     #[arg(id = TOKEN_FILE, long = TOKEN_FILE, value_name = "FILE")]
     token_file: Option<String>,
     /// Treat a rejected connection as success. Use this to check a production cluster without a
@@ -76,6 +89,12 @@ pub(crate) enum CheckCommandError {
         /// The expected value.
         right: String,
     },
+    /// The configuration that names the cluster is invalid.
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    /// The document or its signing key is invalid.
+    #[error("{0}")]
+    Document(String),
     /// The signal handlers could not be installed.
     #[error(transparent)]
     Signals(#[from] std::io::Error),
@@ -88,15 +107,18 @@ pub(crate) enum CheckCommandError {
 type Outcome = Result<String, CheckFailure>;
 
 pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
-    let room = args.room.clone().filter(|room| !room.is_empty());
-    let is_room_given = room.is_some();
-    let mut target = Target {
-        url: args.url.clone(),
-        namespace: crate::spelling::namespace(&args.namespace),
-        room: room.unwrap_or_else(|| format!("check-{}", target::random_name())),
-        token: args.token_file.as_deref().map(read_token).transpose()?,
-    };
+    let is_room_given = args.room.as_ref().is_some_and(|room| !room.is_empty());
+    let (mut target, rules) = target(args).await?;
     let mut outcome = check(args, &target).await?;
+    // Other namespaces may be for guests, so they see the check's own token only if they need one.
+    if let Err(failure) = &outcome
+        && matches!(*failure.problem, CheckError::Refused { .. })
+        && target.token.is_none()
+        && let Some(token) = own_token(args, &rules)?
+    {
+        target.token = Some(token);
+        outcome = check(args, &target).await?;
+    }
     if !is_room_given && denial(&outcome).is_some() {
         super::print(&format!(
             "the policy forbids a random room, so the check uses the room `{FALLBACK_ROOM}`; \
@@ -117,6 +139,46 @@ pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
         wrong,
         right: "a room in which the client has the permissions join and publish".to_owned(),
     })
+}
+
+/// The target that the flags, the configuration and the document describe.
+async fn target(args: &Args) -> Result<(Target, TokenRules), CheckCommandError> {
+    let cluster = match args.url {
+        Some(_) => args.config.find_optional()?,
+        None => args.config.find()?,
+    };
+    let cluster = cluster.as_ref();
+    let rules = match args.token_file.is_some() || args.accept_rejection {
+        true => TokenRules::default(),
+        false => {
+            let config = cluster.and_then(|cluster| cluster.0.file.as_deref());
+            let rules = TokenRules::find(args.document.as_deref(), config);
+            rules.map_err(CheckCommandError::Document)?
+        }
+    };
+    let mut namespace = args.namespace.as_deref().map(crate::spelling::namespace);
+    let mut token = args.token_file.as_deref().map(read_token).transpose()?;
+    if namespace.is_none() && rules.lists(NAMESPACE) {
+        token = own_token(args, &rules)?;
+        namespace = token.as_ref().map(|_| NAMESPACE.to_owned());
+    }
+    let room = args.room.clone().filter(|room| !room.is_empty());
+    let target = Target {
+        url: match &args.url {
+            Some(url) => url.clone(),
+            None => lookup::url(cluster).await,
+        },
+        tls: lookup::tls(cluster),
+        namespace: namespace.unwrap_or_else(|| "/".to_owned()),
+        room: room.unwrap_or_else(|| format!("check-{}", target::random_name())),
+        token,
+    };
+    Ok((target, rules))
+}
+
+fn own_token(args: &Args, rules: &TokenRules) -> Result<Option<String>, CheckCommandError> {
+    let duration = args.duration.as_deref().map(parse_duration).transpose()?;
+    lookup::token(rules, duration.unwrap_or_default()).map_err(CheckCommandError::Document)
 }
 
 /// The server's message, if the check failed because the policy forbids its room.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::Rng;
 use roomcast_client::{
     Client, ClientError, ConnectionState, ErrorCode, Inbox, Notice, PubsubError, Socket,
-    SocketOptions, Transports,
+    SocketOptions, Tls, Transports,
 };
 use roomcast_platform::https::redacted;
 use serde_json::{Value, json};
@@ -21,6 +21,8 @@ const NO_RESPONSE: &str = "no response to the CONNECT packet";
 pub(crate) struct Target {
     /// The URL of a node, a load balancer or the public endpoint.
     pub(crate) url: String,
+    /// The CAs to trust if the URL has TLS.
+    pub(crate) tls: Tls,
     /// The namespace, served by the built-in handler.
     pub(crate) namespace: String,
     /// The room that is joined and published to.
@@ -170,6 +172,7 @@ impl Target {
     pub(super) async fn connect(&self, transports: Transports) -> Result<CheckClient, CheckError> {
         let client = Client::builder([&self.url])
             .transports(transports)
+            .tls(self.tls.clone())
             .build()?;
         let options = SocketOptions {
             auth: self.auth(),
