@@ -15,6 +15,17 @@ use roomcast_platform::metrics;
 use crate::config::{Principal, TokenNamespaces};
 use crate::socketio::Refusal;
 
+/// The name of the token that has opened a stream. It is empty if the caller has needed none.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TokenName(pub(crate) String);
+
+impl TokenName {
+    /// Returns the name that the port's middleware has attached to a request.
+    pub(crate) fn of(extensions: &Extensions) -> Self {
+        extensions.get::<Self>().cloned().unwrap_or_default()
+    }
+}
+
 /// The sender of an authorized request. Only a token that is limited to namespaces is recorded.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Caller(Option<Arc<Principal>>);

@@ -13,15 +13,15 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
 
-/// Runs a request. Returns `None` if `over` completes while the body is still being received.
-/// A handler drops the body before it acts, so such a request has not been applied.
-pub(super) async fn upload_until<F: Future>(
+/// Runs a request. Fails with the output of `over` if that completes while the body is still
+/// being received. A handler drops the body before it acts, so such a request has not been applied.
+pub(super) async fn upload_until<F: Future, E>(
     request: Request,
-    over: impl Future<Output = ()>,
+    over: impl Future<Output = E>,
     run: impl FnOnce(Request) -> F,
-) -> Option<F::Output> {
+) -> Result<F::Output, E> {
     if request.body().is_end_stream() {
-        return Some(run(request).await);
+        return Ok(run(request).await);
     }
     let marker = Arc::new(());
     let upload = Arc::downgrade(&marker);
@@ -31,19 +31,17 @@ pub(super) async fn upload_until<F: Future>(
         error.into_inner()
     };
     let request = request.map(|body| Body::new(body.map_err(own_marker)));
-    let is_interrupted = over.map(|()| upload.strong_count() > 0);
+    let interrupted = over.map(|why| (upload.strong_count() > 0).then_some(why));
     tokio::select! {
         biased;
-        true = is_interrupted => None,
-        output = run(request) => Some(output),
+        Some(why) = interrupted => Err(why),
+        output = run(request) => Ok(output),
     }
 }
 
 /// How an interrupted stream ends.
-#[derive(Default)]
 pub(super) enum Ending {
     /// Like a complete body.
-    #[default]
     Complete,
     /// With these trailers.
     Trailers(HeaderMap),
@@ -51,24 +49,26 @@ pub(super) enum Ending {
     Aborted,
 }
 
+impl Ending {
+    /// Ends a gRPC stream with a status.
+    pub(super) fn with_status(status: &tonic::Status) -> Self {
+        let mut trailers = HeaderMap::new();
+        let added = status.add_header(&mut trailers);
+        added.expect("the status message is ASCII");
+        Self::Trailers(trailers)
+    }
+}
+
 struct Until {
     /// Replaced with an empty body when `over` completes, which drops the producer.
     body: Body,
-    over: Option<BoxFuture<'static, ()>>,
-    ending: Ending,
+    over: Option<BoxFuture<'static, Ending>>,
 }
 
 /// Streams `body` until `over` completes.
-pub(super) fn until(
-    body: Body,
-    over: impl Future<Output = ()> + Send + 'static,
-    ending: Ending,
-) -> Body {
-    Body::new(Until {
-        body,
-        over: Some(over.boxed()),
-        ending,
-    })
+pub(super) fn until(body: Body, over: impl Future<Output = Ending> + Send + 'static) -> Body {
+    let over = Some(over.boxed());
+    Body::new(Until { body, over })
 }
 
 impl HttpBody for Until {
@@ -82,11 +82,11 @@ impl HttpBody for Until {
         // The body may have ended because `over` completed, so `over` is checked after the body.
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         if let Some(over) = &mut self.over
-            && over.poll_unpin(cx).is_ready()
+            && let Poll::Ready(ending) = over.poll_unpin(cx)
         {
             self.over = None;
             self.body = Body::empty();
-            return Poll::Ready(match std::mem::take(&mut self.ending) {
+            return Poll::Ready(match ending {
                 Ending::Complete => None,
                 Ending::Trailers(trailers) => Some(Ok(Frame::trailers(trailers))),
                 Ending::Aborted => Some(Err(axum::Error::new("the API token was revoked"))),
@@ -120,7 +120,7 @@ mod tests {
             tokio::task::yield_now().await;
         };
         let outcome = upload_until(Request::new("{}".into()), ended.map(drop), handler).await;
-        assert_eq!(outcome, Some(()));
+        assert_eq!(outcome, Ok(()));
     }
 
     /// Revocation ends the request, so the handler ends the response normally. That can happen on
@@ -134,7 +134,8 @@ mod tests {
             Poll::Ready(None::<Result<Bytes, axum::Error>>)
         }));
         let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), 16.into())]);
-        let mut body = until(body, ended.map(drop), Ending::Trailers(trailers.clone()));
+        let ending = Ending::Trailers(trailers.clone());
+        let mut body = until(body, ended.map(|_| ending));
         let frame = std::future::poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
         let frame = frame.expect("the body ended without trailers").unwrap();
         assert_eq!(frame.into_trailers().unwrap(), trailers);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::Router;
 use roomcast_platform::shutdown::Tasks;
 
-use super::{Node, NodeHandle, ServeError, secrets};
+use super::{Node, NodeHandle};
 use crate::api::grpc;
 use crate::api::http::{self, ApiAuth, Services};
-use crate::config::{Mode, ServeConfig};
+use crate::config::{LiveDocument, ServeConfig};
 
 /// Returns the API port's router. Its health and reflection streams end when `tasks` stop.
 pub(super) fn router(node: &Node, auth: &ApiAuth, tasks: &Tasks) -> Router {
@@ -34,14 +34,7 @@ pub(super) fn services(node: &Node) -> Services {
     }
 }
 
-/// Without a token file, a production node rejects all application requests.
-pub(super) fn auth(config: &ServeConfig, tasks: &Tasks) -> Result<ApiAuth, ServeError> {
-    match (&config.api.tokens, config.mode) {
-        (Some(tokens), _) => {
-            let tokens = secrets::of_api(tokens, tasks)?;
-            Ok(ApiAuth::watching(tokens, config.api.open))
-        }
-        (None, Mode::Development) => Ok(ApiAuth::for_development(config.sites())),
-        (None, Mode::Production) => Ok(ApiAuth::closed()),
-    }
+/// Returns the port's authorization, which follows the document.
+pub(super) fn auth(config: &ServeConfig, live: LiveDocument) -> ApiAuth {
+    ApiAuth::new(config, live)
 }

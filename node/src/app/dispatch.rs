@@ -1,24 +1,34 @@
-//! Chooses between the built-in handler and a backend.
+//! Chooses between the built-in handler, a backend and a webhook.
 //!
-//! A backend can register for a namespace at any time and on any node, without configuration. It
-//! then takes over the sockets that are already connected. The choice is therefore made for each
-//! handler call, and the built-in handler's sockets are tracked too. Namespaces that the
-//! application or a webhook serves have their own handlers.
+//! The document assigns a namespace when a client connects, and the socket is closed if that
+//! assignment ends. In development, a backend can also register for an unowned namespace, and then
+//! takes over the sockets that are already connected. The choice between a backend and the built-in
+//! handler is therefore made for each call.
+//!
+//! An application's exact names precede the document's entries. Its patterns follow them, unless
+//! the entry's owner is `embedded`.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::backend::{BackendHandler, Backends, Routed};
+use crate::backend::{Assignment, BackendHandler, Backends, Routed};
 use crate::socketio::{
     Ack, Answer, Callbacks, ConnectAttempt, Decision, Event, ExpiredSession, Io, Namespaces,
     Outcome, Refusal, Resolver, SharedCallbacks, Socket, Unadmitted,
 };
 
-/// The handler of every namespace that the built-in handler or a backend serves.
+/// The handler of a namespace that the built-in handler or a backend serves.
 struct Dispatcher {
     builtin: SharedCallbacks,
     backends: BackendHandler,
+    assignment: Assignment,
+}
+
+impl Dispatcher {
+    fn falls_back(&self, namespace: &str) -> bool {
+        (self.backends).falls_back_to_builtin(namespace, &self.assignment)
+    }
 }
 
 impl Callbacks for Dispatcher {
@@ -32,10 +42,14 @@ impl Callbacks for Dispatcher {
     ) -> BoxFuture<'a, Result<Decision, Unadmitted>> {
         Box::pin(async move {
             let (backends, namespace) = (&self.backends, attempt.request.namespace);
-            let is_builtin =
-                !backends.serves(namespace) && backends.falls_back_to_builtin(namespace);
+            if backends.is_reassigned(namespace, &self.assignment) {
+                return Err(Unadmitted::Later);
+            }
+            let is_builtin = !backends.serves(namespace) && self.falls_back(namespace);
             // Boxed, so that a connect without a backend does not pay for this future.
-            if !is_builtin && let Some(decision) = Box::pin(backends.admit(attempt)).await? {
+            if !is_builtin
+                && let Some(decision) = Box::pin(backends.admit(attempt, &self.assignment)).await?
+            {
                 return Ok(decision);
             }
             self.builtin.admit(attempt).await
@@ -44,13 +58,13 @@ impl Callbacks for Dispatcher {
 
     fn has_connect_handler(&self, namespace: &str) -> bool {
         self.backends.serves(namespace)
-            || !self.backends.falls_back_to_builtin(namespace)
+            || !self.falls_back(namespace)
             || self.builtin.has_connect_handler(namespace)
     }
 
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let tracked = self.backends.track(socket);
+            let tracked = self.backends.track(socket, &self.assignment);
             let mut locked = self.backends.lock(&tracked).await;
             if let Routed::ToBuiltin(()) = locked.on_connect(socket).await {
                 self.builtin.on_connect(socket).await;
@@ -61,7 +75,7 @@ impl Callbacks for Dispatcher {
 
     fn on_renewed<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            if self.backends.falls_back_to_builtin(socket.namespace()) {
+            if self.falls_back(socket.namespace()) {
                 self.builtin.on_renewed(socket).await;
             }
         })
@@ -74,8 +88,8 @@ impl Callbacks for Dispatcher {
         ack: Option<Ack>,
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let falls_back = self.backends.falls_back_to_builtin(socket.namespace());
-            let tracked = self.backends.track(socket);
+            let falls_back = self.falls_back(socket.namespace());
+            let tracked = self.backends.track(socket, &self.assignment);
             let mut locked = self.backends.lock(&tracked).await;
             let routed = locked.on_event(socket, &event, ack, falls_back).await;
             if let Routed::ToBuiltin(ack) = routed {
@@ -88,7 +102,7 @@ impl Callbacks for Dispatcher {
 
     fn on_channel_ack<'a>(&'a self, socket: &'a Socket, id: u64, ack: Answer) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let tracked = self.backends.track(socket);
+            let tracked = self.backends.track(socket, &self.assignment);
             let mut locked = self.backends.lock(&tracked).await;
             locked.on_channel_ack(socket, id, ack).await;
             locked.rebind().await;
@@ -112,38 +126,63 @@ impl Callbacks for Dispatcher {
     }
 }
 
-impl Resolver for Arc<Dispatcher> {
+/// Resolves the namespaces that the application does not serve by name.
+struct ByDocument {
+    /// The handler that all unowned namespaces share.
+    unowned: Arc<Dispatcher>,
+    /// Whether every namespace is open, as in development.
+    opens_all: bool,
+}
+
+impl ByDocument {
+    fn handler(&self, assignment: Assignment) -> SharedCallbacks {
+        match assignment {
+            Assignment::Unowned => Arc::<Dispatcher>::clone(&self.unowned),
+            Assignment::Webhook(webhook) => self.unowned.backends.webhook(webhook),
+            Assignment::Unknown | Assignment::Backends(_) => Arc::new(Dispatcher {
+                builtin: Arc::clone(&self.unowned.builtin),
+                backends: self.unowned.backends.clone(),
+                assignment,
+            }),
+        }
+    }
+}
+
+impl Resolver for ByDocument {
     fn resolve(&self, name: &str) -> Option<SharedCallbacks> {
-        let is_open = self.backends.claims(name);
-        is_open.then(|| Arc::clone(self) as SharedCallbacks)
+        let backends = &self.unowned.backends;
+        let assignment = backends.assignment(name);
+        let is_claimed = match &assignment {
+            Assignment::Unowned => backends.has_backend(name),
+            Assignment::Backends(it) if it.allows_embedded() => backends.has_backend(name),
+            Assignment::Unknown | Assignment::Backends(_) | Assignment::Webhook(_) => true,
+        };
+        is_claimed.then(|| self.handler(assignment))
     }
 
     fn knows(&self, name: &str) -> bool {
-        self.backends.knows(name)
+        self.last_resort(name).is_some()
     }
 
     fn last_resort(&self, name: &str) -> Option<SharedCallbacks> {
-        let is_open = self.backends.claims_as_last_resort(name);
-        is_open.then(|| Arc::clone(self) as SharedCallbacks)
+        let backends = &self.unowned.backends;
+        let assignment = backends.assignment(name);
+        let is_open = self.opens_all || assignment != Assignment::Unowned || backends.knows(name);
+        is_open.then(|| self.handler(assignment))
     }
 }
 
 impl Backends {
-    /// Lets backends serve the namespaces that they register.
+    /// Adds the namespaces that the document assigns or lists, and those that backends register.
+    /// With `opens_all`, the built-in handler serves all others.
     #[must_use]
-    pub(crate) fn open(&self, namespaces: Namespaces) -> Namespaces {
-        namespaces.with_resolver(self.dispatcher())
-    }
-
-    /// Like [`Self::open`], but also opens every other namespace. The built-in handler serves those
-    /// that no backend has ever served.
-    #[must_use]
-    pub(crate) fn open_all(&self, namespaces: Namespaces) -> Namespaces {
-        self.open(namespaces).with_every_other(self.dispatcher())
-    }
-
-    fn dispatcher(&self) -> Arc<Dispatcher> {
+    pub(crate) fn open(&self, namespaces: Namespaces, opens_all: bool) -> Namespaces {
         let (backends, builtin) = self.handlers();
-        Arc::new(Dispatcher { builtin, backends })
+        let unowned = Arc::new(Dispatcher {
+            builtin,
+            backends,
+            assignment: Assignment::Unowned,
+        });
+        namespaces.with_resolver(ByDocument { unowned, opens_all })
     }
 }

@@ -60,6 +60,7 @@ impl Announcement {
         let announced = |backend: &Arc<Backend>| AnnouncedBackend {
             id: backend.id.clone(),
             hello: backend.description().encoded.clone(),
+            token: backend.token.clone(),
         };
         let mut version = 0;
         self.list.send_modify(|list| {

@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use roomcast_cluster::{BackendPeers, Cluster};
-use roomcast_platform::edge;
+use roomcast_platform::shutdown::Tasks;
 use roomcast_types::limits;
 use tokio::time::timeout;
 
 use super::binding::rebind_on_changes;
+use super::discovery;
 use super::handler::BackendHandler;
-use super::hub::{Hub, HubSettings, Listed};
+use super::hub::{Hub, HubSettings};
 use super::registry::{Backend, Transport};
-use super::{active_namespaces, discovery};
 use crate::api::messages::BackendReport;
+use crate::config::{Document, Losses};
 use crate::socketio::{SharedCallbacks, callbacks};
 
 /// The backends of the whole cluster, as seen by this node.
@@ -21,20 +22,29 @@ use crate::socketio::{SharedCallbacks, callbacks};
 pub(crate) struct Backends(pub(super) Arc<Hub>);
 
 impl Backends {
-    /// Starts exchanging backend lists with the other nodes. The built-in handler serves the listed
-    /// namespaces, unless a backend serves them or another fallback is configured.
-    pub(crate) fn start_with_policy(
-        cluster: Arc<Cluster>,
-        settings: HubSettings,
-        is_listed: Listed,
-    ) -> Self {
-        let hub = Hub::new(cluster, settings, is_listed);
+    /// Starts exchanging backend lists with the other nodes.
+    pub(crate) fn start(cluster: Arc<Cluster>, settings: HubSettings, tasks: &Tasks) -> Self {
+        let hub = Hub::new(cluster, settings);
         let peers: Arc<dyn BackendPeers> = Arc::<Hub>::clone(&hub);
         hub.cluster.serve_backends(peers);
-        edge::spawn(discovery::run(Arc::clone(&hub)));
-        edge::spawn(rebind_on_changes(Arc::clone(&hub)));
-        edge::spawn(active_namespaces::learn(Arc::clone(&hub)));
+        let (discovery, rebinding) = (
+            discovery::run(Arc::clone(&hub)),
+            rebind_on_changes(Arc::clone(&hub)),
+        );
+        tasks.spawn(tasks.token().run_until_cancelled_owned(discovery));
+        tasks.spawn(tasks.token().run_until_cancelled_owned(rebinding));
         Self(hub)
+    }
+
+    /// Closes the sockets whose handler a new document has changed. Returns when no local backend
+    /// serves a namespace that it has lost.
+    pub(crate) async fn settle(&self) {
+        self.0.settle().await;
+    }
+
+    /// Counts the sockets and local backends that `document` would close.
+    pub(crate) fn preview(&self, document: &Document, losses: &mut Losses) {
+        self.0.preview(document, losses);
     }
 
     /// Returns the backends' handler and the built-in handler, for `crate::app::dispatch`.

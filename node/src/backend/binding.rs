@@ -21,29 +21,30 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::acks::DeferredAcks;
+use super::assignment::Assignment;
 use super::call::{CallError, DeferredAck, call_deferrable};
 use super::channels::{self, OpenChannel};
 use super::convert;
 use super::executor::Executor;
 use super::hub::Hub;
 use super::registry::{Backend, Binding};
-use crate::config::Policy;
 use crate::socketio::{ServedBy, Socket, Unadmitted};
 
 static AWAITED: LogThrottle = LogThrottle::new();
 
-/// The sockets that backends may serve. A recovered socket has its own entry while its old
-/// connection is still closing.
+/// The sockets whose handler the document selects. A recovered socket has its own entry while its
+/// old connection is still closing.
 #[derive(Debug, Default)]
 pub(super) struct SocketTable(Mutex<HashMap<usize, Arc<TrackedSocket>>>);
 
 impl SocketTable {
     /// Returns the socket's entry, creating it if necessary.
-    pub(super) fn entry(&self, socket: &Socket) -> Arc<TrackedSocket> {
+    pub(super) fn entry(&self, socket: &Socket, assignment: &Assignment) -> Arc<TrackedSocket> {
         let mut sockets = self.0.lock();
         let tracked = sockets.entry(key(socket)).or_insert_with(|| {
             Arc::new(TrackedSocket {
                 socket: socket.clone(),
+                assignment: assignment.clone(),
                 state: tokio::sync::Mutex::default(),
                 deferred: DeferredAcks::default(),
             })
@@ -56,7 +57,7 @@ impl SocketTable {
         self.0.lock().remove(&key(socket))
     }
 
-    fn all(&self) -> Vec<Arc<TrackedSocket>> {
+    pub(super) fn all(&self) -> Vec<Arc<TrackedSocket>> {
         self.0.lock().values().map(Arc::clone).collect()
     }
 }
@@ -66,10 +67,12 @@ fn key(socket: &Socket) -> usize {
     Arc::as_ptr(&socket.local) as usize
 }
 
-/// A socket that a backend serves, or may take over later.
+/// A socket of a backend, a webhook or the built-in handler.
 #[derive(Debug)]
 pub(crate) struct TrackedSocket {
-    socket: Socket,
+    pub(super) socket: Socket,
+    /// The assignment of its namespace, under which it has connected.
+    pub(super) assignment: Assignment,
     /// Locked during each call, so that a socket's calls run one at a time.
     state: tokio::sync::Mutex<BindingState>,
     /// The deferred acknowledgements of the socket's events.
@@ -127,7 +130,7 @@ pub(super) enum BindError {
     NotServed,
     /// The chosen backend has too many open calls.
     Overloaded,
-    /// The backend asked for the client to reconnect, or the socket has ended.
+    /// The client must reconnect, or the socket has ended.
     Ended,
 }
 
@@ -160,6 +163,10 @@ impl LockedSocket<'_> {
             let by: Option<ServedBy> = socket.extensions().get();
             let binding = hub.registry.for_socket(namespace, id, by.as_ref());
             let binding = binding.ok_or(BindError::NotServed)?;
+            // A new owner must not get a socket that it has not admitted.
+            if hub.close_if_reassigned(tracked) {
+                return Err(BindError::Ended);
+            }
             last = Some(Arc::clone(&binding.backend));
             abandon_setup_if_reassigned(socket, &binding, by.as_ref());
             let mut connected = connected(hub, socket, &binding, by, known);
@@ -202,18 +209,23 @@ impl LockedSocket<'_> {
                 }
                 Err(CallError::Overloaded) => return Err(BindError::Overloaded),
             }
-            if known {
-                metrics::backend_rebinds().increment(1);
-            }
-            socket.extensions().insert(ServedBy {
-                backend: Arc::clone(&binding.backend.key),
-                admitted: None,
-            });
-            self.state.binding = Some(binding.clone());
-            self.state.channel = channel;
-            self.state.notified = true;
+            self.record(binding.clone(), channel);
             return Ok(binding);
         }
+    }
+
+    /// Records that a backend has received `Connected`.
+    fn record(&mut self, binding: Binding, channel: Option<OpenChannel>) {
+        if self.state.notified {
+            metrics::backend_rebinds().increment(1);
+        }
+        self.tracked.socket.extensions().insert(ServedBy {
+            backend: Arc::clone(&binding.backend.key),
+            admitted: None,
+        });
+        self.state.binding = Some(binding);
+        self.state.channel = channel;
+        self.state.notified = true;
     }
 
     /// Makes a new session recoverable when its backend sends the `LateAnswer` of `Connected`.
@@ -242,7 +254,7 @@ impl LockedSocket<'_> {
         self.state.binding = binding.filter(|binding| *binding.backend.key == *by.backend);
     }
 
-    /// Like [`Self::bind`], but waits for a backend if the namespace's fallback policy says so.
+    /// Like [`Self::bind`], but waits for a backend unless the built-in handler is the fallback.
     ///
     /// The client of a channel gets no error that would make it retry. Its packets therefore wait
     /// longer, and its transport is closed if they cannot be passed on.
@@ -253,30 +265,31 @@ impl LockedSocket<'_> {
             let bound = self.bind().await;
             let Err(error) = &bound else { return bound };
             let has_channel = socket.local.channel().is_some();
-            let (policy, extra) = match (error, has_channel) {
+            let extra = match (error, has_channel) {
                 (BindError::Overloaded, true) => continue,
-                (BindError::NotServed, true) => (
-                    hub.config.policy(namespace).unwrap_or(Policy::Wait),
-                    limits::BACKEND_END_DEADLINE,
-                ),
-                (BindError::NotServed, false) => (hub.policy(namespace), Duration::ZERO),
+                (BindError::NotServed, true) => limits::BACKEND_END_DEADLINE,
+                (BindError::NotServed, false) if !self.falls_back() => Duration::ZERO,
                 _ => return bound,
             };
-            if policy == Policy::Wait {
-                let is_served = || hub.registry.serves(namespace);
-                let deadline = hub.wait_deadline(namespace) + extra;
-                if Box::pin(wait_for_backend(hub, namespace, deadline, is_served))
-                    .await
-                    .is_ok()
-                {
-                    continue;
-                }
+            let is_served = || hub.registry.serves(namespace);
+            let deadline = hub.wait_deadline(namespace) + extra;
+            if Box::pin(wait_for_backend(hub, namespace, deadline, is_served))
+                .await
+                .is_ok()
+            {
+                continue;
             }
-            if has_channel && policy != Policy::Builtin {
+            if has_channel {
                 socket.close_for_retry();
             }
             return bound;
         }
+    }
+
+    /// Whether the built-in handler serves the socket while no backend does.
+    pub(super) fn falls_back(&self) -> bool {
+        let tracked = self.tracked;
+        (self.hub).falls_back(tracked.socket.namespace(), &tracked.assignment)
     }
 
     /// Binds the socket if it has no connected backend and one is available.

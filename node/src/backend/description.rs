@@ -172,10 +172,13 @@ impl Description {
     }
 
     /// Returns the registered names and patterns.
+    pub(super) fn patterns(&self) -> impl Iterator<Item = &NamespacePattern> {
+        self.registrations.iter().map(|(pattern, _)| pattern)
+    }
+
+    /// Returns the texts of [`Self::patterns`].
     pub(super) fn namespaces(&self) -> Vec<String> {
-        let registrations = self.registrations.iter();
-        let names = registrations.map(|(pattern, _)| pattern.as_str().to_owned());
-        names.collect()
+        self.patterns().map(|it| it.as_str().to_owned()).collect()
     }
 
     /// Returns the registration that matches `namespace` best, with its specificity.

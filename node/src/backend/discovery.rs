@@ -77,7 +77,8 @@ fn replace(hub: &Arc<Hub>, node: NodeId, list: BackendsList) {
             (Ok(description), Some(known)) => hub.registry.update(known, description),
             (Ok(description), None) => {
                 let transport = Transport::Remote(Tunnel::new(node, announced.id.clone()));
-                hub.add(Backend::new(announced.id, node, description, transport));
+                let (id, token) = (announced.id, announced.token);
+                hub.add(Backend::new(id, node, token, description, transport));
             }
             (Err(wrong), _) => {
                 tracing::warn!(node, wrong, "ignoring an invalid backend of another node")

@@ -1,39 +1,38 @@
 //! Turns each Socket.IO handler call into a call to a backend.
 //!
-//! While no backend is connected, the namespace's fallback policy applies. If that policy or a
-//! backend's registration selects the built-in handler, the call is returned to `app::dispatch`.
+//! While no backend is connected, the clients of an owned namespace wait. A call for the built-in
+//! handler, which serves the other namespaces and the events that a backend leaves to it, is
+//! returned to `app::dispatch`.
 
 use std::sync::Arc;
 
 use futures_util::future::OptionFuture;
 use roomcast_engine::{CloseReason, SessionHandle};
-use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::outages::{Activity, Affects};
 use roomcast_proto::api::{self, Admit, Disconnected, Expired, SocketEvent};
 use roomcast_proto::api::{admission, done, from_backend, to_backend};
 use roomcast_types::limits;
-use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::acks::{call_refusal, reject, respond};
+use super::assignment::Assignment;
 use super::binding::{BindError, LockedSocket, TrackedSocket, wait_for_backend, wait_until_gone};
 use super::call::{CallError, DeferredAck, call_backend, call_deferrable};
 use super::convert;
 use super::executor::Executor;
 use super::hub::{Hub, NO_BACKEND};
 use super::registry::{Backend, Binding, NotServed};
+use super::webhook;
 use crate::api::messages;
-use crate::config::Policy;
+use crate::config::Webhook;
 use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
     Ack, ChannelOptions, Code, ConnectAttempt, Decision, Event, ExpiredSession, Io, Refusal,
-    Rejection, ServedBy, Socket, Unadmitted, has_numeric_name,
+    ServedBy, SharedCallbacks, Socket, Unadmitted, has_numeric_name,
 };
 
 /// The maximum number of backends that are tried, one after another, for an expired session.
 const EXPIRED_ATTEMPTS_MAX: usize = 2;
-
-static REJECTED: LogThrottle = LogThrottle::new();
 
 /// The result of offering a handler call to the backends.
 #[must_use]
@@ -49,17 +48,27 @@ pub(crate) enum Routed<T = ()> {
 pub(crate) struct BackendHandler(pub(super) Arc<Hub>);
 
 impl BackendHandler {
-    /// Whether `namespace` has a configured fallback or a backend, even one that is reconnecting.
-    pub(crate) fn claims(&self, namespace: &str) -> bool {
-        self.0.claims(namespace)
+    /// Returns who serves `namespace` according to the document in effect.
+    pub(crate) fn assignment(&self, namespace: &str) -> Assignment {
+        self.0.assignments.get().get(namespace)
     }
 
-    /// Whether clients may connect to `namespace` if nothing else opens it.
-    pub(crate) fn claims_as_last_resort(&self, namespace: &str) -> bool {
-        self.0.claims_as_last_resort(namespace)
+    /// Whether a newer document has taken `namespace` from the handler of `assignment`.
+    pub(crate) fn is_reassigned(&self, namespace: &str, assignment: &Assignment) -> bool {
+        self.0.is_reassigned(namespace, assignment)
     }
 
-    /// Whether `namespace` is in the permission policy, or has had a backend or sessions.
+    /// Returns the handler that calls a webhook.
+    pub(crate) fn webhook(&self, webhook: Arc<Webhook>) -> SharedCallbacks {
+        webhook::handler(Arc::clone(&self.0), webhook)
+    }
+
+    /// Whether `namespace` has a backend, even one that is reconnecting.
+    pub(crate) fn has_backend(&self, namespace: &str) -> bool {
+        self.0.has_backend(namespace)
+    }
+
+    /// Whether the document names `namespace`, its policy lists it, or a backend has served it.
     pub(crate) fn knows(&self, namespace: &str) -> bool {
         self.0.knows(namespace)
     }
@@ -70,13 +79,13 @@ impl BackendHandler {
     }
 
     /// Whether the built-in handler is the current fallback for `namespace`.
-    pub(crate) fn falls_back_to_builtin(&self, namespace: &str) -> bool {
-        self.0.policy(namespace) == Policy::Builtin
+    pub(crate) fn falls_back_to_builtin(&self, namespace: &str, assignment: &Assignment) -> bool {
+        self.0.falls_back(namespace, assignment)
     }
 
     /// Returns the socket's entry, through which a backend can take it over at any time.
-    pub(crate) fn track(&self, socket: &Socket) -> Arc<TrackedSocket> {
-        self.0.sockets.entry(socket)
+    pub(crate) fn track(&self, socket: &Socket, assignment: &Assignment) -> Arc<TrackedSocket> {
+        self.0.sockets.entry(socket, assignment)
     }
 
     /// Waits for the socket's current call to finish, and locks its binding.
@@ -89,34 +98,33 @@ impl BackendHandler {
     pub(crate) async fn admit(
         &self,
         attempt: &ConnectAttempt<'_>,
+        assignment: &Assignment,
     ) -> Result<Option<Decision>, Unadmitted> {
         let hub = &self.0;
         let (namespace, socket) = (attempt.request.namespace, attempt.socket);
         let latest = Instant::now() + hub.config.wait.max(hub.config.call_timeout);
         let mut busy = Vec::new();
-        while Instant::now() < latest {
+        let is_reassigned = || hub.is_reassigned(namespace, assignment);
+        while Instant::now() < latest && !is_reassigned() {
             let admitting = match hub.registry.for_connect(namespace, socket, &busy) {
                 Ok(Some(binding)) => binding,
                 _ if !busy.is_empty() => break,
                 Ok(None) => return Ok(Some(Decision::default())),
-                Err(NotServed) => match hub.policy(namespace) {
-                    // If a backend serves the namespace, it would get a socket that it did not
-                    // admit.
-                    Policy::Builtin if !hub.registry.serves(namespace) => return Ok(None),
-                    Policy::Refuse => {
-                        hub.report_unserved(namespace);
-                        return Err(reject_without_backend(namespace).into());
-                    }
-                    Policy::Wait | Policy::Builtin => {
-                        let deadline = Instant::now() + hub.config.wait;
-                        wait_for_backend(hub, namespace, deadline, || {
-                            hub.registry.for_connect(namespace, socket, &[]).is_ok()
-                        })
-                        .await
-                        .inspect_err(|_| hub.report_unserved(namespace))?;
-                        continue;
-                    }
-                },
+                // If a backend serves the namespace, it would get a socket that it did not admit.
+                Err(NotServed)
+                    if hub.falls_back(namespace, assignment) && !hub.registry.serves(namespace) =>
+                {
+                    return Ok(None);
+                }
+                Err(NotServed) => {
+                    let deadline = Instant::now() + hub.config.wait;
+                    wait_for_backend(hub, namespace, deadline, || {
+                        hub.registry.for_connect(namespace, socket, &[]).is_ok() || is_reassigned()
+                    })
+                    .await
+                    .inspect_err(|_| hub.report_unserved(namespace))?;
+                    continue;
+                }
             };
             match Box::pin(ask_to_admit(hub, &admitting.backend, attempt)).await {
                 // The backend reports a temporary failure.
@@ -198,10 +206,15 @@ impl LockedSocket<'_> {
     /// Binds a newly connected socket to a backend.
     pub(crate) async fn on_connect(&mut self, socket: &Socket) -> Routed {
         socket.defer_setup();
+        if self.hub.close_if_reassigned(self.tracked) {
+            // The events that the client has already sent must not reach the former handler.
+            self.state.ended = true;
+            return Routed::Handled;
+        }
         self.keep_binding();
         match self.bind().await {
             Ok(_) | Err(BindError::Ended) => {}
-            Err(BindError::NotServed) if self.hub.policy(socket.namespace()) == Policy::Builtin => {
+            Err(BindError::NotServed) if self.falls_back() => {
                 self.state.notified = true;
                 socket.complete_setup();
                 return Routed::ToBuiltin(());
@@ -319,7 +332,7 @@ impl LockedSocket<'_> {
                 break;
             }
         }
-        if self.state.binding.is_none() && self.hub.policy(socket.namespace()) == Policy::Builtin {
+        if self.state.binding.is_none() && self.falls_back() {
             return Routed::ToBuiltin(());
         }
         Routed::Handled
@@ -483,15 +496,4 @@ fn report_failed_call(socket: &Socket, code: Code) {
     socket
         .outages()
         .failed(Activity::Call, socket.namespace(), affects, reason);
-}
-
-fn reject_without_backend(namespace: &str) -> Rejection {
-    REJECTED.count(namespace, |namespace, count| {
-        tracing::warn!(
-            namespace,
-            count,
-            "clients rejected: no backend is connected; see --backend-policies"
-        );
-    });
-    Rejection::new(NO_BACKEND).with_data(json!({ "code": "unavailable" }))
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use roomcast_cluster::Cluster;
 use roomcast_platform::metrics;
@@ -13,37 +12,32 @@ use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use tokio::time::Instant;
 
-use super::active_namespaces::ActiveNamespaces;
 use super::announce::Announcement;
+use super::assignment::{Assignment, Assignments};
 use super::backend_events::Copies;
 use super::binding::SocketTable;
 use super::channels;
 use super::description::Description;
 use super::registry::{Backend, Registry};
-use crate::config::{BackendsSection, Policy};
+use super::webhook::Webhooks;
+use crate::config::{BackendsSection, Derived, LiveDocument};
 use crate::pubsub::Presence;
 use crate::socketio::SharedHandler;
 
 /// The error for a client whose namespace needs a backend.
 pub(super) const NO_BACKEND: &str = "no backend is connected";
 
-/// The settings for [`super::Backends::start_with_policy`].
+/// The settings for [`super::Backends::start`].
 pub(crate) struct HubSettings {
     /// The operator's configuration.
     pub(crate) config: BackendsSection,
-    /// The fallback policy for namespaces that have no configured one.
-    pub(crate) policy: Policy,
-    /// The time after startup during which clients of an unknown namespace wait for a backend
-    /// instead of being rejected.
-    pub(crate) start_grace: Duration,
+    pub(crate) live: LiveDocument,
+    pub(crate) webhooks: Webhooks,
     /// The built-in handler.
     pub(crate) builtin: SharedHandler,
     /// Whether the client port uses TLS.
     pub(crate) terminates_tls: bool,
 }
-
-/// Whether the permission policy lists a namespace.
-pub(crate) type Listed = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// All backend state of this node. It is created after the node has joined its cluster.
 pub(super) struct Hub {
@@ -51,15 +45,13 @@ pub(super) struct Hub {
     pub(super) config: BackendsSection,
     /// The route by which backends reach this node's sockets.
     pub(super) route: Route,
-    policy: Policy,
+    pub(super) live: LiveDocument,
+    pub(super) assignments: Derived<Assignments>,
+    pub(super) webhooks: Webhooks,
     started: Instant,
-    start_grace: Duration,
     pub(super) builtin: SharedHandler,
     pub(super) terminates_tls: bool,
-    /// The namespaces that the permission policy lists. The built-in handler serves them.
-    is_listed: Listed,
     pub(super) registry: Registry,
-    pub(super) active_namespaces: ActiveNamespaces,
     pub(super) announcement: Arc<Announcement>,
     pub(super) sockets: SocketTable,
     /// Presence for the clients of namespaces that backends serve.
@@ -78,11 +70,8 @@ impl std::fmt::Debug for Hub {
 }
 
 impl Hub {
-    pub(super) fn new(
-        cluster: Arc<Cluster>,
-        settings: HubSettings,
-        is_listed: Listed,
-    ) -> Arc<Self> {
+    pub(super) fn new(cluster: Arc<Cluster>, settings: HubSettings) -> Arc<Self> {
+        let assignments = Assignments::following(settings.live.clone());
         let event_copies = Copies::new(Arc::clone(&cluster.memory().backend_events));
         Arc::new(Self {
             route: Route {
@@ -92,14 +81,13 @@ impl Hub {
             },
             cluster,
             config: settings.config,
-            policy: settings.policy,
+            live: settings.live,
+            webhooks: settings.webhooks,
             started: Instant::now(),
-            start_grace: settings.start_grace,
             builtin: settings.builtin,
             terminates_tls: settings.terminates_tls,
-            is_listed,
-            registry: Registry::new(),
-            active_namespaces: ActiveNamespaces::default(),
+            registry: Registry::new(assignments.clone()),
+            assignments,
             announcement: Arc::new(Announcement::new()),
             sockets: SocketTable::default(),
             presence: Presence::default(),
@@ -113,45 +101,40 @@ impl Hub {
         self.cluster.consensus().node_id()
     }
 
-    /// Returns the fallback policy that applies while no backend serves `namespace`. Unless one is
-    /// configured, clients wait after a backend has just disconnected, because it may reconnect.
-    pub(super) fn policy(&self, namespace: &str) -> Policy {
-        let given = self.config.policy(namespace);
-        given.unwrap_or_else(|| match self.recently_lost(namespace) {
-            true => Policy::Wait,
-            // The permission policy must not replace an admitting backend that is disconnected.
-            false if self.registry.has_admitter(namespace, None) => self.policy,
-            false if (self.is_listed)(namespace) => Policy::Builtin,
-            false => self.policy,
-        })
+    /// Whether the built-in handler serves `namespace` while no backend does. Otherwise its clients
+    /// wait. In development they also wait for a backend that has just disconnected.
+    pub(super) fn falls_back(&self, namespace: &str, assignment: &Assignment) -> bool {
+        *assignment == Assignment::Unowned && !self.recently_lost(namespace)
     }
 
-    /// See [`super::BackendHandler::claims`].
-    pub(super) fn claims(&self, namespace: &str) -> bool {
-        self.config.policy(namespace).is_some()
-            || self.registry.serves(namespace)
+    /// See [`super::BackendHandler::has_backend`].
+    pub(super) fn has_backend(&self, namespace: &str) -> bool {
+        self.registry.serves(namespace)
             || self.registry.has_admitter(namespace, None)
             || self.recently_lost(namespace)
     }
 
-    /// See [`super::BackendHandler::claims_as_last_resort`].
-    pub(super) fn claims_as_last_resort(&self, namespace: &str) -> bool {
-        self.started.elapsed() < self.start_grace || self.knows(namespace)
-    }
-
     /// See [`super::BackendHandler::knows`].
     pub(super) fn knows(&self, namespace: &str) -> bool {
-        // A zero grace period means that no backend can connect.
-        (self.is_listed)(namespace)
-            || self.registry.has_seen(namespace)
-            || !self.start_grace.is_zero() && self.active_namespaces.knows(&self.cluster, namespace)
+        let assignments = self.assignments.get();
+        let was_served = || self.registry.has_seen(namespace);
+        assignments.lists(namespace)
+            || match assignments.get(namespace) {
+                Assignment::Unknown | Assignment::Webhook(_) => false,
+                Assignment::Unowned => assignments.is_development && was_served(),
+                Assignment::Backends(it) => it.pattern.is_name() || was_served(),
+            }
     }
 
-    /// Reports that a client cannot connect without a backend. Any host can ask for any name, so
-    /// that is an outage only if the namespace is meant to have a backend.
+    /// Reports that a client cannot connect without a backend. Any host can ask for any name that
+    /// matches a pattern, so that is an outage only if the namespace is known, or if its owners
+    /// have no backend at all.
     pub(super) fn report_unserved(&self, namespace: &str) {
-        let is_awaited = self.config.policy(namespace) == Some(Policy::Wait)
-            && (self.config.names(namespace) || self.registry.all().is_empty());
+        let assignments = self.assignments.get();
+        let assignment = assignments.get(namespace);
+        let may_serve = |backend: &Arc<Backend>| assignments.permits(&assignment, &backend.token);
+        let is_awaited = matches!(assignment, Assignment::Backends(_))
+            && !self.registry.all().iter().any(may_serve);
         let group = self.cluster.group_of(namespace);
         // Closing a namespace is how an operator retires it.
         let is_open = group.fence(namespace).is_none();
@@ -162,17 +145,16 @@ impl Hub {
         }
     }
 
+    /// Whether a backend that needs no ownership has just disconnected, and may reconnect.
     fn recently_lost(&self, namespace: &str) -> bool {
         let lost = self.registry.lost(namespace);
         lost.is_some_and(|lost| lost.elapsed() < self.config.wait)
+            && self.assignments.get().is_development
     }
 
-    /// Returns the deadline until which a namespace's events wait under [`Policy::Wait`].
+    /// Returns the deadline until which a namespace's events wait for a backend.
     pub(super) fn wait_deadline(&self, namespace: &str) -> Instant {
-        match self.registry.lost(namespace) {
-            Some(lost) => lost + self.config.wait,
-            None => self.started + self.config.wait.max(self.start_grace),
-        }
+        self.registry.lost(namespace).unwrap_or(self.started) + self.config.wait
     }
 
     /// Gives the other nodes time to discover this node, if it has just started. They would not

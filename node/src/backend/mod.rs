@@ -1,15 +1,16 @@
 //! Lets external services, called *backends*, serve namespaces.
 //!
 //! - `backends`: starts and drains this node's backend tasks.
-//! - `hub`: the shared state and the fallback policy.
+//! - `hub`: the shared state.
 //! - `service`: the gRPC service to which backends connect.
+//! - `assignment`: who serves a namespace according to the document.
+//! - `reassign`: applies a new document to backends and sockets.
 //! - `access`: keeps a backend within the namespaces of its token.
 //! - `description`: validates a backend's `Hello`.
 //! - `pattern_map`: looks up namespaces among many names and few patterns.
 //! - `registry`: the cluster's backends, and the choice of one for a socket.
 //! - `announce`: publishes this node's backends to the other nodes.
 //! - `discovery`: subscribes to the other nodes' backends.
-//! - `active_namespaces`: the namespaces that have sessions.
 //! - `handler`: turns Socket.IO handler calls into calls to a backend.
 //! - `binding`: binds sockets to backends.
 //! - `acks`: acknowledges a client's event with a backend's reply.
@@ -32,8 +33,8 @@
 
 mod access;
 mod acks;
-mod active_namespaces;
 mod announce;
+mod assignment;
 mod backend_events;
 mod backends;
 mod binding;
@@ -50,6 +51,7 @@ mod handler;
 mod hub;
 mod pattern_map;
 mod peer_service;
+mod reassign;
 mod registry;
 mod routes;
 mod service;
@@ -57,6 +59,7 @@ mod stream;
 mod tunnel;
 pub(crate) mod webhook;
 
+pub(crate) use assignment::Assignment;
 pub(crate) use backends::Backends;
 pub(crate) use handler::{BackendHandler, Routed};
 pub(crate) use hub::HubSettings;

@@ -5,6 +5,8 @@
 //! backend with that name registers without `admits`. A node that has just started does not have
 //! this knowledge, so the other backends declare it in their registration (`guarded`). Without this
 //! rule, every client would be admitted while the authorizing backend restarts.
+//!
+//! Every choice considers only the backends whose token owns the namespace.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
@@ -20,12 +22,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::assignment::Assignments;
 use super::channels::Channels;
 use super::description::{Description, Registered};
 use super::pattern_map::PatternMap;
 use super::stream::BackendStream;
 use super::tunnel::Tunnel;
-use crate::config::Fit;
+use crate::config::{Derived, Fit};
 use crate::socketio::ServedBy;
 
 /// A connected backend.
@@ -34,6 +37,8 @@ pub(super) struct Backend {
     pub(super) id: String,
     /// The node to which the backend is connected.
     pub(super) node: NodeId,
+    /// The name of the backend's API token. Empty if it has none.
+    pub(super) token: String,
     /// The name to which sockets are bound: that of the process if it has one, or else `id`.
     pub(super) key: Arc<str>,
     description: RwLock<Arc<Description>>,
@@ -80,6 +85,7 @@ impl Backend {
     pub(super) fn new(
         id: String,
         node: NodeId,
+        token: String,
         description: Description,
         transport: Transport,
     ) -> Arc<Self> {
@@ -90,6 +96,7 @@ impl Backend {
             grace_ends: OnceLock::new(),
             id,
             node,
+            token,
             window: Arc::new(Semaphore::new(description.window as usize)),
             operations: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
             ack_emits: Arc::new(Semaphore::new(limits::BACKEND_OPERATIONS_MAX)),
@@ -144,7 +151,7 @@ impl Binding {
         &self.registered
     }
 
-    /// Returns `None` if the backend does not serve the namespace.
+    /// Returns `None` if the backend has not registered the namespace.
     fn of(backend: &Arc<Backend>, namespace: &str) -> Option<Self> {
         let description = backend.description();
         let (fit, registered) = description.best_match(namespace)?;
@@ -160,6 +167,7 @@ impl Binding {
 #[derive(Debug)]
 pub(super) struct Registry {
     inner: RwLock<Inner>,
+    assignments: Derived<Assignments>,
     /// Incremented on every change.
     changes: watch::Sender<u64>,
 }
@@ -176,49 +184,47 @@ struct Inner {
 /// A pattern that was served since this node started.
 #[derive(Debug, Default)]
 struct Seen {
-    /// The names of the backends whose latest registration admits clients. A name stays while its
-    /// backend is disconnected, so that no client bypasses admission.
-    admitting: BTreeSet<String>,
+    /// The tokens and names of the backends whose latest registration admits clients. An entry
+    /// stays while its backend is disconnected, so that no client bypasses admission.
+    admitting: BTreeSet<(String, String)>,
     /// When a backend of this pattern last disconnected.
     lost: Option<Instant>,
 }
 
 impl Inner {
-    fn descriptions(&self) -> Vec<Arc<Description>> {
-        self.backends
-            .iter()
-            .map(|backend| backend.description())
-            .collect()
-    }
-
     /// Records a connected backend's registrations. A backend stops counting as admitting only if
     /// it has a name and no connected backend with that name still admits.
-    fn remember(&mut self, description: &Description) {
-        let (name, connected) = (&description.name, self.descriptions());
+    fn remember(&mut self, backend: &Backend) {
+        let description = backend.description();
+        let key = (backend.token.clone(), description.name.clone());
+        let of_token = self.backends.iter().filter(|it| it.token == backend.token);
+        let mut namesakes: Vec<_> = of_token.map(|it| it.description()).collect();
+        namesakes.retain(|other| other.name == description.name);
         for (pattern, registered) in description.registrations.iter() {
             if self.seen.get(pattern).is_none() {
                 self.seen.insert(pattern.clone(), Seen::default());
             }
             let seen = self.seen.get_mut(pattern).expect("the entry exists");
             let admits = |other: &Arc<Description>| {
-                other.name == *name && other.registrations.get(pattern).is_some_and(|it| it.admits)
+                other.registrations.get(pattern).is_some_and(|it| it.admits)
             };
             if registered.admits {
-                seen.admitting.insert(name.clone());
-            } else if !name.is_empty() && !connected.iter().any(admits) {
-                seen.admitting.remove(name);
+                seen.admitting.insert(key.clone());
+            } else if !description.name.is_empty() && !namesakes.iter().any(admits) {
+                seen.admitting.remove(&key);
             }
             while seen.admitting.len() > limits::BACKENDS_MAX {
                 seen.admitting.pop_last();
             }
         }
         if self.seen.iter().len() > limits::BACKEND_PATTERNS_REMEMBERED_MAX {
-            self.evict(&connected);
+            self.evict();
         }
     }
 
     /// Limits the patterns that no backend serves. Those without admission go first, oldest first.
-    fn evict(&mut self, connected: &[Arc<Description>]) {
+    fn evict(&mut self) {
+        let connected: Vec<_> = self.backends.iter().map(|it| it.description()).collect();
         let is_served = |pattern| {
             connected
                 .iter()
@@ -254,11 +260,24 @@ impl Inner {
 }
 
 impl Registry {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(assignments: Derived<Assignments>) -> Self {
         Self {
             inner: RwLock::default(),
+            assignments,
             changes: watch::Sender::new(0),
         }
+    }
+
+    /// Whether the backends of `token` may serve `namespace`. Callers ask this last, so that a
+    /// namespace without backends costs no lookup.
+    fn is_owner(&self, token: &str, namespace: &str) -> bool {
+        let assignments = self.assignments.get();
+        assignments.permits(&assignments.get(namespace), token)
+    }
+
+    /// Returns `None` if the backend does not serve the namespace, or may not.
+    fn binding(&self, backend: &Arc<Backend>, namespace: &str) -> Option<Binding> {
+        Binding::of(backend, namespace).filter(|_| self.is_owner(&backend.token, namespace))
     }
 
     /// Subscribes to future changes.
@@ -288,8 +307,8 @@ impl Registry {
             "backend registered"
         );
         let mut inner = self.inner.write();
-        inner.backends.push(backend);
-        inner.remember(&description);
+        inner.backends.push(Arc::clone(&backend));
+        inner.remember(&backend);
         let mut streams = inner.backends.clone();
         drop(inner);
         streams.retain(|other| other.key == key);
@@ -308,7 +327,7 @@ impl Registry {
         let mut inner = self.inner.write();
         let description = Arc::new(description);
         *backend.description.write() = Arc::clone(&description);
-        inner.remember(&description);
+        inner.remember(backend);
         if description.is_draining {
             inner.lose(backend);
         }
@@ -322,7 +341,7 @@ impl Registry {
         let returning = inner.returning.iter().filter(|backend| {
             backend.may_still_return()
                 && inner.backends.iter().all(|other| other.key != backend.key)
-                && Binding::of(backend, namespace).is_some()
+                && self.binding(backend, namespace).is_some()
         });
         returning.map(|backend| backend.id.clone()).collect()
     }
@@ -331,7 +350,7 @@ impl Registry {
     pub(super) fn by_key(&self, key: &str, namespace: &str) -> Option<Binding> {
         let inner = self.inner.read();
         let backend = inner.backends.iter().find(|backend| *backend.key == *key)?;
-        Binding::of(backend, namespace)
+        self.binding(backend, namespace)
     }
 
     /// Unregisters the backends that match, and returns their number.
@@ -385,7 +404,7 @@ impl Registry {
         let inner = self.inner.read();
         let backends = inner.backends.iter();
         let mut serving: Vec<_> = backends
-            .filter_map(|backend| Binding::of(backend, namespace))
+            .filter_map(|backend| self.binding(backend, namespace))
             .collect();
         let best = serving.iter().map(|binding| binding.fit).max();
         serving.retain(|binding| Some(binding.fit) == best);
@@ -445,7 +464,8 @@ impl Registry {
     pub(super) fn has_admitter(&self, namespace: &str, least: Option<Fit>) -> bool {
         let inner = self.inner.read();
         let mut seen = inner.seen(namespace);
-        seen.any(|(fit, seen)| Some(fit) >= least && !seen.admitting.is_empty())
+        let is_owner = |(token, _): &(String, String)| self.is_owner(token, namespace);
+        seen.any(|(fit, seen)| Some(fit) >= least && seen.admitting.iter().any(is_owner))
     }
 
     /// Makes sockets check their bindings.

@@ -23,7 +23,7 @@ use super::hub::Hub;
 use super::registry::{Backend, Transport};
 use super::stream::{BackendStream, Sent};
 use super::tunnel::call_of;
-use crate::api::caller::Caller;
+use crate::api::caller::{Caller, TokenName};
 use crate::api::messages;
 use crate::socketio::{Io, Refusal};
 
@@ -74,7 +74,9 @@ impl BackendService for Service {
         let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
         let (stream, sent) = BackendStream::new(hub.cluster.memory());
         let caller = Caller::of(request.extensions());
-        edge::spawn(run(Arc::clone(hub), stream, caller, request.into_inner()));
+        let token = TokenName::of(request.extensions());
+        let incoming = request.into_inner();
+        edge::spawn(run(Arc::clone(hub), stream, caller, token, incoming));
         Ok(Response::new(sent))
     }
 }
@@ -83,10 +85,11 @@ async fn run(
     hub: Arc<Hub>,
     stream: Arc<BackendStream>,
     caller: Caller,
+    token: TokenName,
     mut incoming: Streaming<FromBackend>,
 ) {
     let served = match hello(&caller, &mut incoming).await {
-        Ok(description) => serve(&hub, &stream, &caller, description, incoming).await,
+        Ok(description) => serve(&hub, &stream, &caller, token, description, incoming).await,
         Err(status) => Err(status),
     };
     match served {
@@ -129,15 +132,33 @@ async fn serve(
     hub: &Arc<Hub>,
     stream: &Arc<BackendStream>,
     caller: &Caller,
+    TokenName(token): TokenName,
     description: Description,
     incoming: Streaming<FromBackend>,
 ) -> Result<(), Status> {
+    let owned = hub.check_owner(&token, &description);
+    owned.map_err(|refusal| messages::refusal_status(&refusal))?;
     let id = hub.cluster.entropy().socket_id().to_string();
-    let window = description.window;
     let transport = Transport::Local(Arc::clone(stream));
-    let backend = Backend::new(id, hub.node(), description, transport);
+    let backend = Backend::new(id, hub.node(), token, description, transport);
     let version = hub.register(Arc::clone(&backend));
     let version = version.map_err(Status::resource_exhausted)?;
+    let serving = async {
+        welcome(hub, stream, &backend, version).await;
+        listen(hub, stream, &backend, caller, incoming).await
+    };
+    let ended = tokio::select! {
+        biased;
+        status = hub.withdrawn(&backend) => Err(status),
+        ended = serving => ended,
+    };
+    hub.leave(&backend.id);
+    ended
+}
+
+/// Sends the `Welcome` after the other nodes have this `version` of the backend list.
+async fn welcome(hub: &Arc<Hub>, stream: &BackendStream, backend: &Arc<Backend>, version: u64) {
+    let window = backend.description().window;
     let limits = limits(hub);
     hub.wait_until_discovered().await;
     hub.announcement.wait_until_acked(version).await;
@@ -154,11 +175,8 @@ async fn serve(
     stream.send(Ok(welcome)).await;
     stream.open_window(window);
     if backend.channels.is_some() {
-        edge::spawn(send_limits(Arc::clone(hub), Arc::clone(&backend), limits));
+        edge::spawn(send_limits(Arc::clone(hub), Arc::clone(backend), limits));
     }
-    let ended = listen(hub, stream, &backend, caller, incoming).await;
-    hub.leave(&backend.id);
-    ended
 }
 
 fn limits(hub: &Hub) -> Limits {
@@ -274,7 +292,7 @@ async fn operate(
     if backend.channels.is_some()
         && let Some(operation::What::Register(hello)) = operation.what
     {
-        let version = register(hub, backend, hello).map_err(Refusal::invalid);
+        let version = register(hub, backend, hello);
         let (hub, backend, number) = (Arc::clone(hub), Arc::clone(backend), operation.number);
         // A node that hangs must not block the stream.
         edge::spawn(async move {
@@ -302,7 +320,7 @@ async fn operate(
 }
 
 /// Replaces a backend's registrations, and returns the version of the list that has them.
-fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<u64, String> {
+fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<u64, Refusal> {
     let before = backend.description();
     let description = Description::read(Hello {
         name: before.name.clone(),
@@ -310,8 +328,10 @@ fn register(hub: &Hub, backend: &Backend, hello: Hello) -> Result<u64, String> {
         instance: backend.key.to_string(),
         attempt: before.attempt,
         ..hello
-    })?;
-    hub.update(backend, description)
+    });
+    let description = description.map_err(Refusal::invalid)?;
+    hub.check_owner(&backend.token, &description)?;
+    hub.update(backend, description).map_err(Refusal::invalid)
 }
 
 /// Ends the stream after a `Goodbye`, once the open calls have finished or timed out.

@@ -31,7 +31,7 @@ impl From<&CorsOrigins> for Cors {
     fn from(origins: &CorsOrigins) -> Self {
         let origin = |text: &String| {
             HeaderValue::try_from(text.as_str())
-                .expect("origins are validated when the configuration is loaded")
+                .expect("origins are validated when the document is loaded")
         };
         match origins {
             CorsOrigins::Off => Self::Off,

@@ -33,7 +33,8 @@ pub(super) fn trusted_headers<'a>(cors: &Cors, headers: &'a HeaderMap) -> Cow<'a
             count,
             origin,
             "removed the cookies and HTTP credentials of a page on another origin; if the page \
-             needs them, list its origin in cors-origins, or let the proxy preserve the Host header"
+             needs them, list its origin in the document's cors_origins, or let the proxy \
+             preserve the Host header"
         );
     });
     let mut kept = headers.clone();

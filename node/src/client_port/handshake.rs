@@ -105,7 +105,7 @@ pub(super) async fn handle(
             .headers_mut()
             .insert(SEC_WEBSOCKET_VERSION, version);
     }
-    shared.http.cors.allow(origin, response.headers_mut());
+    shared.http.allow(origin, response.headers_mut());
     response
 }
 
@@ -132,7 +132,7 @@ async fn dispatch(
             let first_stamp = stamps::stamp(&query);
             let handshake = Handshake::new(
                 query.rest,
-                &trusted_headers(&shared.http.cors, request.headers()),
+                &trusted_headers(&shared.http.origins.current().cors, request.headers()),
                 remote,
             );
             let kind = match handshake.is_eio3() {

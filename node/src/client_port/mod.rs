@@ -19,6 +19,7 @@
 //! - `unknown_sids`: clients that keep polling an unknown session.
 //! - `respond`: plain-text and error responses.
 //! - `compression`: compressed polling responses.
+//! - `origins`: the origins and hosts that the document allows.
 //! - `cors`: CORS headers and preflight requests.
 //! - `bundle`: the official browser client's files.
 
@@ -50,6 +51,7 @@ mod respond;
 
 mod compression;
 mod cors;
+mod origins;
 
 mod bundle;
 

@@ -290,11 +290,12 @@ async fn route(
     if is_head_too_large(&request) {
         let origin = request.headers().get(ORIGIN).cloned();
         let mut response = respond::head_too_large();
-        shared.http.cors.allow(origin, response.headers_mut());
+        shared.http.allow(origin, response.headers_mut());
         return response;
     }
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz") && is_read(&request);
-    if let Some(sites) = shared.http.sites.as_ref().filter(|_| !is_probe)
+    if let Some(sites) = &shared.http.origins.current().sites
+        && !is_probe
         && let Err(message) = sites.check(&request)
     {
         // A browser hides the response from the page, so the developer needs this line.
@@ -352,7 +353,7 @@ fn serve_bundle<B>(
         .and_then(|bundle| bundle.serve(name, headers));
     let mut response = file.unwrap_or_else(respond::not_found);
     let origin = headers.get(ORIGIN).cloned();
-    http.cors.allow(origin, response.headers_mut());
+    http.allow(origin, response.headers_mut());
     Some(response)
 }
 

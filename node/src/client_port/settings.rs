@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::body::Body;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use roomcast_engine::Sid;
 use roomcast_platform::tls::TlsPort;
 use roomcast_types::limits;
@@ -12,7 +12,8 @@ use super::addresses::Addresses;
 use super::bundle::{BundleError, ClientBundle};
 use super::compression::Compression;
 use super::cors::Cors;
-use crate::config::{HttpSection, Sites, TrustedProxies};
+use super::origins::Origins;
+use crate::config::{LiveDocument, ServeConfig, TrustedProxies};
 
 /// The default Engine.IO path. It includes the trailing slash, as in the Node.js server.
 const ENGINE_PATH: &str = "/socket.io/";
@@ -23,10 +24,8 @@ pub struct HttpSettings {
     /// The path prefix of Engine.IO requests, by default `/socket.io/`. If it does not end with a
     /// slash, the trailing slash is optional in requests.
     pub path: String,
-    /// The CORS policy.
-    pub cors: Cors,
-    /// The only origins and hosts that are served. `None` serves all.
-    pub sites: Option<Sites>,
+    /// The CORS policy, and the origins and hosts that are served.
+    pub origins: Origins,
     /// The name of a cookie that carries the sid in the response to a polling handshake.
     pub cookie: Option<String>,
     /// The official client's files, served below the path.
@@ -51,8 +50,7 @@ impl HttpSettings {
     pub fn standard() -> Self {
         Self {
             path: ENGINE_PATH.to_owned(),
-            cors: Cors::Off,
-            sites: None,
+            origins: Cors::Off.into(),
             cookie: None,
             bundle: None,
             compression: Compression::From(limits::COMPRESSION_BYTES_MIN),
@@ -64,18 +62,20 @@ impl HttpSettings {
         }
     }
 
-    /// Builds the settings from a node's HTTP configuration and loads the client bundle. The caller
-    /// passes `cors`, because its default differs between nodes. TLS and trusted proxies are not
-    /// set.
+    /// Builds the settings from a node's HTTP configuration and loads the client bundle. The
+    /// origins follow the document. TLS and trusted proxies are not set.
     ///
     /// # Errors
     /// A file of the bundle cannot be loaded.
-    pub(crate) fn from_config(config: &HttpSection, cors: Cors) -> Result<Self, BundleError> {
+    pub(crate) fn from_config(
+        config: &ServeConfig,
+        live: LiveDocument,
+    ) -> Result<Self, BundleError> {
+        let (origins, config) = (Origins::following(config, live), &config.http);
         let bundle = config.client_bundle_dir.as_deref();
         Ok(Self {
             path: config.path.clone(),
-            cors,
-            sites: None,
+            origins,
             cookie: config.cookie.clone(),
             bundle: bundle.map(ClientBundle::load).transpose()?,
             compression: match config.compression_bytes_min {
@@ -92,7 +92,12 @@ impl HttpSettings {
 
     /// Returns the response to a preflight request, or `None` if CORS is off or this is not one.
     pub(super) fn preflight<B>(&self, request: &Request<B>) -> Option<Response<Body>> {
-        self.cors.preflight(request)
+        self.origins.current().cors.preflight(request)
+    }
+
+    /// Adds the headers that let a page from `origin` read the response.
+    pub(super) fn allow(&self, origin: Option<HeaderValue>, headers: &mut HeaderMap) {
+        self.origins.current().cors.allow(origin, headers);
     }
 
     /// Strips the Engine.IO prefix from a request path. Returns `None` unless the prefix matches

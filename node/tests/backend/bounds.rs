@@ -77,7 +77,7 @@ async fn a_hello_that_is_wrong_ends_the_stream_with_its_reason() {
 
 #[tokio::test]
 async fn a_full_namespace_does_not_hold_back_a_backends_other_operations() {
-    let node = Node::configured(&[("memory_limit", "128MiB"), ("backend_policies", "")]).await;
+    let node = Node::with_document(&[("memory_limit", "128MiB")], "").await;
     let hello = Hello {
         instance: "one".to_owned(),
         ..MockBackend::hello(&["/a", "/b"])

@@ -7,7 +7,7 @@ use roomcast_testkit::wire::{QUERY, Wire};
 use serde_json::json;
 
 use crate::mock::{MockBackend, emit, event, join};
-use crate::node::Node;
+use crate::node::{ALL_OWNED, Node};
 
 #[tokio::test]
 async fn an_ack_is_sent_after_the_operations_of_its_call() {
@@ -129,7 +129,7 @@ async fn a_backend_rejection_has_the_same_format_as_a_middleware_rejection() {
     let own = Namespace::new().connect_layer(from_fn(|_: Connect, _: ConnectNext| async {
         Err(Rejection::new("go away").with_data(json!({ "why": [1] })))
     }));
-    let node = Node::serving(&[], Some(("/own", own))).await;
+    let node = Node::serving(&[], ALL_OWNED, Some(("/own", own))).await;
     let mut program = node.program(&["/own", "/theirs"]).await;
     let mut client = node.client().await;
     client.send("40/own,").await;

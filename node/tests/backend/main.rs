@@ -16,6 +16,7 @@ mod late_acks;
 mod mock;
 mod namespaces;
 mod node;
-mod policies;
+mod owners;
 mod subscriber_acks;
+mod waiting;
 mod webhooks;

@@ -105,6 +105,16 @@ impl MockBackend {
         Some((next.call, next.message.expect("a message")))
     }
 
+    /// Skips all messages, and returns the error with which the stream ends.
+    pub(crate) async fn failure(&mut self) -> Status {
+        let ended = async {
+            while self.heard.message().await?.is_some() {}
+            Ok::<(), Status>(())
+        };
+        let ended = timeout(LIMIT, ended).await.expect("the stream ends");
+        ended.expect_err("the stream ends with an error")
+    }
+
     /// Asserts that nothing arrives for a while.
     pub(crate) async fn is_silent(&mut self) {
         let next = timeout(SOON, self.heard.message()).await;

@@ -9,14 +9,11 @@ use roomcast_proto::api::{
 use tonic::Code;
 
 use crate::mock::{MockBackend, emit};
-use crate::node::Node;
-
-const A: &str = "a-0123456789abcdef";
-const B: &str = "b-0123456789abcdef";
+use crate::node::{Node, WITH_TOKENS};
 
 async fn with_tokens() -> Node {
-    let tokens = format!("a backend,/a {A}\nb backend,/b {B}");
-    Node::with_file("api_token_file", &tokens, &[]).await
+    let owners = "backends = { '/a' = 'a', '/b' = 'b' }";
+    Node::with_document(&[], &format!("{WITH_TOKENS}\n{owners}")).await
 }
 
 fn with_channels(namespace: &str) -> Hello {
@@ -27,7 +24,12 @@ fn with_channels(namespace: &str) -> Hello {
 }
 
 /// Runs an operation and returns its error code, or `ok`.
-async fn outcome(backend: &mut MockBackend, call: u64, namespace: &str, what: What) -> String {
+pub(crate) async fn outcome(
+    backend: &mut MockBackend,
+    call: u64,
+    namespace: &str,
+    what: What,
+) -> String {
     MockBackend::operate_by(&backend.mouth(), call, 1, namespace, what).await;
     for _ in 0..8 {
         if let (_, to_backend::Message::Result(result)) = backend.next().await.unwrap() {
@@ -43,7 +45,7 @@ async fn outcome(backend: &mut MockBackend, call: u64, namespace: &str, what: Wh
 #[tokio::test]
 async fn a_limited_backend_registers_and_operates_only_in_its_namespaces() {
     let node = with_tokens().await;
-    let dial = |hello| MockBackend::try_dial_with(node.server.api_addr(), hello, Some(A));
+    let dial = |hello| node.dial_as("a", hello);
     for other in ["/b", "/a*", "*"] {
         let rejected = dial(MockBackend::hello(&["/a", other])).await.err();
         assert_eq!(rejected.map(|it| it.code()), Some(Code::PermissionDenied));
@@ -77,12 +79,8 @@ async fn a_limited_backend_registers_and_operates_only_in_its_namespaces() {
 async fn a_backend_does_not_replace_the_same_instance_of_another_token() {
     let node = with_tokens().await;
     let mut backends = Vec::new();
-    for (namespace, token) in [("/a", A), ("/b", B)] {
-        let dialed = MockBackend::try_dial_with(
-            node.server.api_addr(),
-            with_channels(namespace),
-            Some(token),
-        );
+    for (namespace, token) in [("/a", "a"), ("/b", "b")] {
+        let dialed = node.dial_as(token, with_channels(namespace));
         backends.push((namespace, dialed.await.unwrap()));
     }
     for (namespace, mut backend) in backends {

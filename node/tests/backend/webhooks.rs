@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 
 use axum::Router;
@@ -14,19 +15,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use parking_lot::Mutex;
 use ring::hmac;
-use roomcast::{ServeConfig, Server};
 use roomcast_client::{Args, Client, Inbox, Notice, Socket, SocketOptions};
 use roomcast_proto::engineio::base64;
 use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The timeout for every wait. It is far longer than any step takes.
-const LIMIT: Duration = Duration::from_secs(20);
-/// The signing secret.
-const SECRET: [u8; 32] = [7; 32];
+use crate::node::{LIMIT, Node};
 
 /// How the application responds to the next message of a type.
 #[derive(Clone)]
@@ -48,12 +44,15 @@ struct Application {
     asked: Mutex<Vec<(Option<String>, Value)>>,
     /// The scripted responses by message type. By default, a connect is accepted.
     turns: Mutex<Vec<(&'static str, VecDeque<Turn>)>>,
+    /// The byte of which the signing secret has 32.
+    secret: AtomicU8,
 }
 
 impl Application {
     /// Starts the application on its own port.
     async fn start() -> (Arc<Self>, SocketAddr) {
         let application = Arc::new(Self::default());
+        application.secret.store(7, Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let addr = listener.local_addr().expect("an address");
         let router = Router::new().route("/hooks", post(asked));
@@ -104,7 +103,8 @@ async fn asked(
     body: Bytes,
 ) -> Response {
     let message: Value = serde_json::from_slice(&body).expect("JSON");
-    assert!(is_signed(&headers, &body), "{headers:?}");
+    let secret = [application.secret.load(Relaxed); 32];
+    assert!(is_signed(&secret, &headers, &body), "{headers:?}");
     let id = headers.get("webhook-id").and_then(|id| id.to_str().ok());
     let kind = message["type"].as_str().expect("a type").to_owned();
     application
@@ -127,22 +127,30 @@ async fn asked(
 }
 
 /// Verifies the signature over exactly these bytes, according to Standard Webhooks.
-fn is_signed(headers: &HeaderMap, body: &Bytes) -> bool {
+fn is_signed(secret: &[u8], headers: &HeaderMap, body: &Bytes) -> bool {
     let header = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let (id, timestamp) = (header("webhook-id"), header("webhook-timestamp"));
     let mut signed = format!("{}.{}.", id.expect("an id"), timestamp.expect("a time"));
     signed.push_str(std::str::from_utf8(body).expect("text"));
     let given = header("webhook-signature").and_then(|given| given.strip_prefix("v1,"));
     let given = base64::decode(given.expect("a version").as_bytes()).expect("base64");
-    let key = hmac::Key::new(hmac::HMAC_SHA256, &SECRET);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     hmac::verify(&key, signed.as_bytes(), &given).is_ok()
 }
 
 /// A node whose namespace `/app` is served by a webhook.
 struct Stage {
-    server: Server,
+    node: Node,
     application: Arc<Application>,
-    _dir: TempDir,
+    addr: SocketAddr,
+}
+
+/// A document that gives `/app*` to the application at `addr`.
+fn document(addr: SocketAddr, secret: u8) -> String {
+    format!(
+        "webhooks = {{ '/app*' = 'http://{addr}/hooks' }}\n\
+         webhook_secret_file = 'FOLDER/secret-{secret}'"
+    )
 }
 
 impl Stage {
@@ -158,28 +166,17 @@ impl Stage {
     /// Starts a node with the given deadline for all attempts.
     async fn set_for(deadline: Duration) -> Self {
         let (application, addr) = Application::start().await;
-        let dir = tempfile::tempdir().expect("a directory");
-        let secret_file = dir.path().join("secret");
-        let secret = format!("whsec_{}", base64::encode(&SECRET));
-        std::fs::write(&secret_file, secret).expect("written");
-        let config = ServeConfig::single_node(dir.path().join("data")).with([
-            ("disk_reserve_bytes", "0".to_owned()),
-            ("webhooks", format!("/app*=http://{addr}/hooks")),
-            ("webhook_secret_file", secret_file.display().to_string()),
-            ("webhook_deadline", format!("{}ms", deadline.as_millis())),
-        ]);
-        let config = config.expect("valid settings");
-        let server = Server::builder(config).start().await.expect("it starts");
-        timeout(LIMIT, server.ready()).await.expect("it is ready");
+        let deadline = format!("{}ms", deadline.as_millis());
+        let settings = [("webhook_deadline", &*deadline)];
         Self {
-            server,
+            node: Node::with_document(&settings, &document(addr, 7)).await,
             application,
-            _dir: dir,
+            addr,
         }
     }
 
     fn come(&self, auth: Value) -> (Client, Socket, Inbox) {
-        let url = format!("ws://{}", self.server.client_addr());
+        let url = format!("ws://{}", self.node.server.client_addr());
         let client = Client::builder([&url]).build().expect("a good URL");
         let options = SocketOptions {
             auth,
@@ -190,8 +187,7 @@ impl Stage {
     }
 
     async fn end(self) {
-        let ending = timeout(LIMIT, self.server.shutdown());
-        ending.await.expect("it ends");
+        self.node.end().await;
     }
 }
 
@@ -261,7 +257,7 @@ async fn a_webhook_can_admit_join_emit_and_acknowledge() {
     );
     assert_eq!(event["socket"]["identity"], "ann");
     assert_eq!(event["socket"]["data"], json!({ "hat": "red" }));
-    let io = stage.server.io().of("/app");
+    let io = stage.node.server.io().of("/app");
     assert_eq!(
         io.to("lobby").fetch_sockets().await.expect("read"),
         [],
@@ -413,7 +409,7 @@ async fn the_node_handles_offset_acks_without_calling_the_webhook() {
     let stage = Stage::set().await;
     let (_client, socket, mut inbox) = stage.come(json!({}));
     connected(&mut inbox).await;
-    let io = stage.server.io().of("/app");
+    let io = stage.node.server.io().of("/app");
     let offset = io.emit("e", 1).await.expect("it is written");
     let answer = ask(&socket, "ack", json!(offset.to_string())).await;
     assert_eq!(answer["ok"], true, "{answer}");
@@ -495,6 +491,7 @@ async fn an_invalid_operation_does_not_cancel_a_leave_or_a_disconnect() {
     assert_eq!(ask(&socket, "exit", Value::Null).await["ok"], false);
     assert_eq!(
         stage
+            .node
             .server
             .io()
             .of("/app")
@@ -526,7 +523,7 @@ async fn hold_first_event(stage: &Stage) -> (Client, Arc<tokio::sync::Notify>, V
 }
 
 async fn stored_events(stage: &Stage) -> usize {
-    let io = stage.server.io().of("/app");
+    let io = stage.node.server.io().of("/app");
     let page = io
         .history("r", roomcast::socketio::HistoryFrom::Oldest, 10)
         .await;
@@ -538,7 +535,7 @@ async fn a_broadcast_is_stored_once_even_if_its_sender_has_left() {
     let stage = Stage::set().await;
     let (client, release, emit) = hold_first_event(&stage).await;
     client.close().await;
-    let io = stage.server.io().of("/app");
+    let io = stage.node.server.io().of("/app");
     until_empty(&io).await;
     release.notify_one();
     stage.application.asked("disconnect", 1).await;
@@ -574,7 +571,7 @@ async fn a_revoked_users_waiting_events_are_dropped() {
     let stage = Stage::set().await;
     let (client, release, _) = hold_first_event(&stage).await;
     let revocation = roomcast::Revocation::of_identity("ann");
-    stage.server.io().revoke(revocation).await.unwrap();
+    stage.node.server.io().revoke(revocation).await.unwrap();
     client.close().await;
     release.notify_one();
     wait_for_disconnect_of(&stage, "ann").await;
@@ -594,7 +591,7 @@ async fn a_revoked_users_event_is_not_retried() {
     socket.emit("first", Args::new()).expect("it is connected");
     application.asked("event", 1).await;
     let revocation = roomcast::Revocation::of_identity("ann");
-    stage.server.io().revoke(revocation).await.unwrap();
+    stage.node.server.io().revoke(revocation).await.unwrap();
     let before = application.asked("event", 1).await.len();
     client.close().await;
     // The disconnect follows the event's last attempt.
@@ -613,7 +610,7 @@ async fn a_session_that_loses_its_connection_before_its_rooms_is_not_recovered()
         .application
         .turns("connected", [Turn::Held(Arc::clone(&release), join)]);
     let open = async |auth: Value| {
-        let mut wire = Wire::connect(stage.server.client_addr(), "&recovery=1")
+        let mut wire = Wire::connect(stage.node.server.client_addr(), "&recovery=1")
             .await
             .unwrap();
         let connected = wire.connect_namespace("/app", &auth).await.unwrap();
@@ -621,7 +618,7 @@ async fn a_session_that_loses_its_connection_before_its_rooms_is_not_recovered()
     };
     let (wire, connected) = open(json!({})).await;
     stage.application.asked("connected", 1).await;
-    let io = stage.server.io().of("/app");
+    let io = stage.node.server.io().of("/app");
     assert_eq!(io.fetch_sockets().await.expect("read").len(), 1);
     drop(wire);
     until_empty(&io).await;
@@ -643,4 +640,51 @@ async fn until_empty(io: &roomcast::Io) {
         )
     };
     eventually(LIMIT, std::time::Duration::from_millis(5), attempt).await;
+}
+
+#[tokio::test]
+async fn a_new_secret_signs_the_next_request_and_closes_no_socket() {
+    let stage = Stage::set().await;
+    let mut client = stage.node.client().await;
+    client.send("40/app,").await;
+    client.connected("/app").await;
+    stage.application.asked("connected", 1).await;
+    assert_eq!(stage.node.apply(&document(stage.addr, 8)).await, [""; 0]);
+    stage.application.secret.store(8, Relaxed);
+    client.send(r#"42/app,["e"]"#).await;
+    stage.application.asked("event", 1).await;
+    stage.end().await;
+}
+
+#[tokio::test]
+async fn clients_reconnect_when_their_namespace_gains_changes_or_loses_its_webhook() {
+    let node = Node::with_document(&[], "").await;
+    let (first, second) = (Application::start().await, Application::start().await);
+    let connected = async || {
+        let mut client = node.client().await;
+        client.send("40/app,").await;
+        client.connected("/app").await;
+        client
+    };
+    let (mut client, mut from) = (connected().await, "the built-in handler".to_owned());
+    for webhook in [Some(&first), Some(&second), None] {
+        let text = webhook.map_or_else(String::new, |(_, addr)| document(*addr, 7));
+        let to = match webhook {
+            Some((_, addr)) => format!("the webhook http://{addr}/hooks"),
+            None => "the built-in handler".to_owned(),
+        };
+        let loss = format!("clients of /app* reconnect, and move from {from} to {to}");
+        assert_eq!(node.apply(&text).await, [loss + ": 1 connected session"]);
+        assert_eq!(client.next_or_end().await, None);
+        (client, from) = (connected().await, to);
+        if let Some((application, _)) = webhook {
+            application.asked("connected", 1).await;
+        }
+    }
+    // Each application has had one client, and the last request is still signed.
+    for (application, _) in [first, second] {
+        application.asked("disconnect", 1).await;
+        assert_eq!(application.asked("connect", 1).await.len(), 1);
+    }
+    node.end().await;
 }

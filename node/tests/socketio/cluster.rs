@@ -74,8 +74,7 @@ impl Node {
         let entropy = start.entropy.clone();
         let adapter = Cluster::join(start).await.unwrap();
         let app = App::default();
-        let event_bytes_max = options.settings.event_bytes_max as usize;
-        let clients = Clients::new(Arc::clone(&adapter), app.namespaces(), event_bytes_max);
+        let clients = Clients::new(Arc::clone(&adapter), app.namespaces());
         let door = Arc::new(Door::default());
         door.unlock(clients);
         let parts = ClientPortParts {

@@ -182,7 +182,7 @@ impl Node {
         let adapter = Cluster::join(start).await.expect("it starts");
         let (sender, seen) = mpsc::channel(1000);
         let namespaces = Namespaces::closed().open("/app", App { seen: sender });
-        let clients = Clients::new(Arc::clone(&adapter), namespaces, 1_000_000);
+        let clients = Clients::new(Arc::clone(&adapter), namespaces);
         let door = Arc::new(Door::default());
         door.unlock(clients);
         let parts = ClientPortParts {

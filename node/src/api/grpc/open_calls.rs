@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::HeaderMap;
 use axum::middleware::{self, Next};
 use axum::response::Response;
+use futures_util::FutureExt;
 use roomcast_platform::limiter::{Limit, Limiter};
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,7 @@ async fn run(State((limiter, stop)): State<Bounds>, request: Request, next: Next
     };
     // An open request would keep its connection alive after the response has ended.
     let stopped = stop.clone().cancelled_owned();
-    let request = request.map(|body| until(body, stopped, Ending::Complete));
+    let request = request.map(|body| until(body, stopped.map(|()| Ending::Complete)));
     let response = next.run(request).await;
     // An error that precedes the first message is in the headers, and must have no body.
     if response.headers().contains_key("grpc-status") {
@@ -50,14 +50,8 @@ async fn run(State((limiter, stop)): State<Bounds>, request: Request, next: Next
         // The response body owns this future, so the permit lasts as long as the stream.
         let _permit = permit;
         stop.cancelled().await;
+        let refusal = Refusal::new(Code::Unavailable, "this node has stopped");
+        Ending::with_status(&refusal_status(&refusal))
     };
-    response.map(|body| until(body, stopped, Ending::Trailers(stopped_trailers())))
-}
-
-fn stopped_trailers() -> HeaderMap {
-    let refusal = Refusal::new(Code::Unavailable, "this node has stopped");
-    let mut trailers = HeaderMap::new();
-    let added = refusal_status(&refusal).add_header(&mut trailers);
-    added.expect("the status message is ASCII");
-    trailers
+    response.map(|body| until(body, stopped))
 }

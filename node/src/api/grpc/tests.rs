@@ -15,7 +15,6 @@ use http_body_util::BodyExt;
 use prost::Message;
 use roomcast_types::limits;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tonic::Code;
@@ -31,7 +30,7 @@ use tower::ServiceExt;
 use super::{health, reflection};
 use crate::api::http::{ApiAuth, ApiListener, serve, standard_grpc};
 use crate::client_port::Readiness;
-use crate::config::{ApiOpen, ApiTokens};
+use crate::config::ApiOpen;
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
@@ -55,7 +54,7 @@ impl Readiness for Node {
 
 fn node(open: ApiOpen) -> (Arc<Node>, Router) {
     let node = Arc::new(Node::default());
-    let auth = ApiAuth::watching(watch::channel(ApiTokens::parse(TOKENS).unwrap()).1, open);
+    let auth = ApiAuth::with_tokens(TOKENS, open).1;
     let health = health::router(Arc::clone(&node) as _, node.draining.clone(), &node.stop);
     let router = standard_grpc(health, reflection::router(&node.stop), auth);
     (node, router)

@@ -1,86 +1,55 @@
-//! Authenticates and authorizes requests to the API port.
+//! The middleware that authorizes requests to the API port, and ends those that lose their access.
 //! (docs/internals/design.md, "Authorization".)
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::body::HttpBody;
-use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::extract::{Request, State};
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
-use tokio::sync::watch;
 
+use super::access::{ApiAccess, Credential, Withdrawal};
 use super::admin::BACKUP_PATH;
 use super::admission::{self, is_grpc};
 use super::error::HttpError;
-use super::forward::names_node;
 use super::json::follow;
+use super::open_streams::OpenStreams;
 use super::scopes::{Rule, rule};
 use super::token_limits::TokenLimits;
-use crate::api::caller::Caller;
+use crate::api::caller::{Caller, TokenName};
 use crate::api::messages;
 use crate::api::until::{Ending, until, upload_until};
-use crate::config::{ApiOpen, ApiTokens, Principal, Scope, Sites, names_loopback};
+use crate::config::{ApiOpen, Document, LiveDocument, Losses, Scope, ServeConfig};
 use crate::socketio::Refusal;
 
-const BEARER: &str = "Bearer ";
 const OPENAPI_PATH: &str = "/v1/openapi.json";
-/// Headers that proxies add, in addition to `x-forwarded-*`.
-const PROXY_HEADERS: [&str; 3] = ["forwarded", "via", "x-real-ip"];
 
 static SOCKETS: LogThrottle = LogThrottle::new();
 
 /// The authorization state that the API port's middleware shares.
 #[derive(Debug, Clone)]
 pub(crate) struct ApiAuth {
-    mode: AccessMode,
+    access: Arc<ApiAccess>,
     open: ApiOpen,
     memory: Arc<Memory>,
     token_limits: Arc<TokenLimits>,
+    streams: Arc<OpenStreams>,
 }
-
-/// The access mode of the API port.
-#[derive(Debug, Clone)]
-enum AccessMode {
-    /// Any request for one of these sites, or for any site, may do anything. Used in development.
-    Open(Option<Arc<Sites>>),
-    /// A direct caller on loopback may read the status and send admin commands. Application
-    /// operations are rejected.
-    Closed,
-    /// A caller needs one of these tokens, with the scope that the route requires.
-    Tokens(watch::Receiver<ApiTokens>),
-}
-
-/// The authenticated caller and its token. `None` if no tokens are configured.
-type Authenticated = Option<(Arc<Principal>, String)>;
 
 impl ApiAuth {
-    /// Allows only the status and admin commands, and only to direct callers on loopback.
-    pub(crate) fn closed() -> Self {
-        Self::of(AccessMode::Closed, ApiOpen::ALL)
-    }
-
-    /// Allows everything to the callers that name one of `sites`.
-    pub(crate) fn for_development(sites: Option<Sites>) -> Self {
-        Self::of(AccessMode::Open(sites.map(Arc::new)), ApiOpen::ALL)
-    }
-
-    /// Checks callers against the current `tokens`. The routes in `open` need no token.
-    pub(crate) fn watching(tokens: watch::Receiver<ApiTokens>, open: ApiOpen) -> Self {
-        Self::of(AccessMode::Tokens(tokens), open)
-    }
-
-    fn of(mode: AccessMode, open: ApiOpen) -> Self {
+    /// Checks callers against the cluster secret and the document in effect.
+    pub(crate) fn new(config: &ServeConfig, live: LiveDocument) -> Self {
         Self {
-            mode,
-            open,
+            access: Arc::new(ApiAccess::new(config, live)),
+            open: config.api.open,
             memory: Memory::of_machine(),
             token_limits: Arc::default(),
+            streams: Arc::default(),
         }
     }
 
@@ -92,98 +61,62 @@ impl ApiAuth {
 
     /// Whether `token` currently grants `scope` in all namespaces.
     pub(crate) fn grants(&self, token: &str, scope: Scope) -> bool {
-        match &self.mode {
-            AccessMode::Open(_) => true,
-            AccessMode::Closed => false,
-            AccessMode::Tokens(tokens) => {
-                let tokens = tokens.borrow();
-                let principal = tokens.principal(token);
-                principal.is_some_and(|it| it.scopes.has(scope) && !it.is_limited())
-            }
-        }
+        self.access.grants(token, scope)
     }
 
-    /// Whether `path` can be read without a token.
-    fn is_open(&self, path: &str) -> bool {
-        match path {
-            "/metrics" => self.open.metrics,
-            OPENAPI_PATH => self.open.openapi,
-            _ => false,
-        }
+    /// Returns when no stream uses access that the document in effect has withdrawn.
+    pub(crate) async fn settle(&self) {
+        self.streams.settle(&self.access.live).await;
+    }
+
+    /// Counts the streams that `document` would end.
+    pub(crate) fn preview(&self, document: &Document, losses: &mut Losses) {
+        self.streams.preview(document, losses);
     }
 
     /// Authorizes a read of `path`, which describes the node.
     fn authorize_open(&self, request: &Request, path: &str) -> Result<(), Refusal> {
-        match self.is_open(path) {
-            true => Ok(()),
-            false => self.authorize_admin(request, rule(path)).map(drop),
-        }
-    }
-
-    /// Authorizes an admin command. It runs before `?node=` forwards the command, so the first node
-    /// checks the real caller.
-    fn authorize_admin(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
-        let tokens = match &self.mode {
-            AccessMode::Tokens(tokens) => tokens,
-            AccessMode::Open(None) => return Ok(None),
-            AccessMode::Open(Some(sites)) => {
-                return sites.check(request).map(|()| None).map_err(closed);
+        let is_open = match path {
+            "/metrics" => {
+                self.access.list_tokens();
+                self.open.metrics
             }
-            AccessMode::Closed if is_from_loopback(request) => return Ok(None),
-            AccessMode::Closed => {
-                return Err(closed(
-                    "without --api-token-file, a production node accepts this request only from \
-                     loopback, and not through a proxy or from a web page; send it on the node's \
-                     machine, or configure API tokens",
-                ));
-            }
+            OPENAPI_PATH => self.open.openapi,
+            _ => false,
         };
-        let (principal, token) = authenticate(&tokens.borrow(), request.headers(), rule.scope)?;
-        if !rule.is_namespaced {
-            Caller::new(&principal).check_unlimited("an operation on the whole cluster")?;
-        } else if principal.is_limited() && names_node(request) {
-            Caller::new(&principal).check_unlimited("the parameter node")?;
+        match is_open {
+            true => Ok(()),
+            false => self.access.authorize(request, rule(path)).map(drop),
         }
-        Ok(Some((principal, token)))
     }
 
-    /// Authorizes an application request.
-    fn authorize(&self, request: &Request, rule: Rule) -> Result<Authenticated, Refusal> {
-        if matches!(self.mode, AccessMode::Closed) && !rule.is_command() {
-            return Err(closed(
-                "in production, the API rejects this request until --api-token-file is set",
-            ));
-        }
-        self.authorize_admin(request, rule)
-    }
-
-    /// Runs an authorized request, unless its token loses access before the body has arrived.
+    /// Runs an authorized request, unless its caller loses access before the body has arrived.
     /// Otherwise a caller could open requests in advance, and complete them after the removal.
     async fn run_unary<F: Future>(
         &self,
-        known: Authenticated,
-        scope: Scope,
+        credential: &Credential,
+        rule: Rule,
         request: Request,
         run: impl FnOnce(Request) -> F,
     ) -> Result<F::Output, Refusal> {
-        let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
-            return Ok(run(request).await);
-        };
-        let revoked = revoked(tokens.clone(), token, scope, principal);
-        upload_until(request, revoked, run).await.ok_or_else(|| {
-            metrics::api_refusals("-", "unauthenticated").increment(1);
-            messages::unauthenticated("the API token no longer grants access to this request")
+        let withdrawn = withdrawn(&self.access.live, credential, rule);
+        let outcome = upload_until(request, withdrawn, run).await;
+        outcome.map_err(|why| {
+            if why != Withdrawal::NoDocument {
+                metrics::api_refusals("-", "unauthenticated").increment(1);
+            }
+            why.refusal()
         })
     }
 
-    /// Authorizes and runs an application request. When a stream's token loses its scope, the
+    /// Authorizes and runs an application request. When a stream's caller loses its access, the
     /// stream ends in both directions. Otherwise a backend could keep sending operations.
     async fn run_request(&self, mut request: Request, next: Next) -> Result<Response, Refusal> {
         let rule = rule(request.uri().path());
-        let known = self.authorize(&request, rule)?;
-        log_request(known.as_ref(), &request, rule.scope);
-        let slot = match &known {
-            Some((principal, _)) if principal.is_limited() => {
+        let credential = self.access.authorize(&request, rule)?;
+        log_request(&credential, &request, rule.scope);
+        let slot = match &credential {
+            Credential::Token(principal, _) if principal.is_limited() => {
                 request.extensions_mut().insert(Caller::new(principal));
                 Some(self.token_limits.reserve(&principal.name, rule)?)
             }
@@ -191,124 +124,57 @@ impl ApiAuth {
         };
         if !rule.is_stream {
             let serve = |request| admission::serve(&self.memory, rule, request, next);
-            return self.run_unary(known, rule.scope, request, serve).await?;
+            return self.run_unary(&credential, rule, request, serve).await?;
         }
         let _memory = admission::admit(&self.memory.requests, &request)?;
-        let (AccessMode::Tokens(tokens), Some((principal, token))) = (&self.mode, known) else {
-            return Ok(next.run(request).await);
-        };
+        let by = credential.name().unwrap_or_default().to_owned();
+        request.extensions_mut().insert(TokenName(by.clone()));
+        let listed = self.streams.add(credential.clone(), rule);
+        let live = self.access.live.clone();
         // Both directions share one future. Otherwise the request could end first, and the handler
         // would then end the response with a successful status.
-        let revoked = revoked(tokens.clone(), token, rule.scope, Arc::clone(&principal)).shared();
-        let ending = match rule.path {
-            BACKUP_PATH => Ending::Aborted,
-            _ if is_grpc(&request) => Ending::Trailers(revoked_trailers()),
-            _ => Ending::Complete,
-        };
-        let path = request.uri().path().to_owned();
-        let request = request.map(|body| until(body, revoked.clone(), Ending::Complete));
+        let withdrawn = async move { withdrawn(&live, &credential, rule).await }.shared();
+        let (path, is_grpc) = (request.uri().path().to_owned(), is_grpc(&request));
+        let request = request.map(|body| until(body, withdrawn.clone().map(|_| Ending::Complete)));
         let over = async move {
-            // The response body owns this future, so the slot lasts as long as the stream.
-            let _slot = slot;
-            revoked.await;
-            let by = &principal.name;
-            tracing::info!(
-                by,
-                path,
-                "closing a stream: its token no longer grants access"
-            );
+            // The response body owns this future, so these last as long as the stream.
+            let _held = (slot, listed);
+            let refusal = withdrawn.await.refusal();
+            tracing::info!(by, path, "closing a stream: {}", refusal.message);
+            match rule.path {
+                BACKUP_PATH => Ending::Aborted,
+                _ if is_grpc => Ending::with_status(&messages::refusal_status(&refusal)),
+                _ => Ending::Complete,
+            }
         };
         let response = next.run(request).await;
         // A response of known length, such as an error, is not a stream.
         let has_known_length = response.body().size_hint().exact().is_some();
         Ok(match has_known_length {
             true => response,
-            false => response.map(|body| until(body, over, ending)),
+            false => response.map(|body| until(body, over)),
         })
     }
 }
 
-/// Rejects a request to a node without tokens.
-fn closed(message: &'static str) -> Refusal {
-    metrics::api_refusals("-", "closed").increment(1);
-    Refusal::forbidden(message)
-}
-
-/// Whether the caller is on this machine. A local proxy connects from loopback on behalf of other
-/// machines, so its requests do not count. Neither does a request whose peer address is unknown.
-fn is_from_loopback(request: &Request) -> bool {
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
-    let is_proxied = request.headers().keys().any(|name| {
-        name.as_str().starts_with("x-forwarded-") || PROXY_HEADERS.contains(&name.as_str())
-    });
-    let is_local = peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback());
-    is_local && !is_proxied && names_loopback(request)
-}
-
-fn authenticate(
-    tokens: &ApiTokens,
-    headers: &HeaderMap,
-    scope: Scope,
-) -> Result<(Arc<Principal>, String), Refusal> {
-    let unknown = |message| {
-        metrics::api_refusals("-", "unauthenticated").increment(1);
-        messages::unauthenticated(message)
-    };
-    let Some(value) = headers.get(header::AUTHORIZATION) else {
-        return Err(unknown(
-            "authorization is missing; expected: Bearer and a token from --api-token-file",
-        ));
-    };
-    let token = value.to_str().ok().and_then(|text| {
-        let scheme = text.get(..BEARER.len())?;
-        let token = text[BEARER.len()..].trim();
-        scheme.eq_ignore_ascii_case(BEARER).then_some(token)
-    });
-    let known = token.and_then(|token| Some((tokens.principal(token)?, token)));
-    let Some((principal, token)) = known else {
-        return Err(unknown("the API token is not known to this node"));
-    };
-    if !principal.scopes.has(scope) {
-        let (name, scope_name) = (&principal.name, scope.name());
-        metrics::api_refusals(principal.label(), scope_name).increment(1);
-        return Err(Refusal::forbidden(format!(
-            "the token {name} lacks the scope {scope_name}"
-        )));
-    }
-    Ok((Arc::clone(principal), token.to_owned()))
-}
-
-/// Completes when `token` no longer grants `scope`, or has lost a namespace that it had `before`.
-async fn revoked(
-    mut tokens: watch::Receiver<ApiTokens>,
-    token: String,
-    scope: Scope,
-    before: Arc<Principal>,
-) {
-    while tokens.changed().await.is_ok() {
-        let tokens = tokens.borrow_and_update();
-        let principal = tokens.principal(&token);
-        if !principal.is_some_and(|it| it.scopes.has(scope) && it.has_namespaces_of(&before)) {
-            return;
+/// Completes when the document in effect no longer allows a request.
+async fn withdrawn(live: &LiveDocument, credential: &Credential, rule: Rule) -> Withdrawal {
+    let mut documents = live.subscribe();
+    loop {
+        let document = documents.borrow_and_update().clone();
+        if let Some(why) = credential.withdrawal(rule, document.as_deref()) {
+            return why;
         }
+        drop(document);
+        let changed = documents.changed().await;
+        changed.expect("`live` keeps the channel open");
     }
-    // The tokens can no longer change.
-    std::future::pending().await
-}
-
-/// The trailers that end a gRPC stream whose token was revoked.
-fn revoked_trailers() -> HeaderMap {
-    let refusal = messages::unauthenticated("the API token no longer grants access to this stream");
-    let mut trailers = HeaderMap::new();
-    let added = messages::refusal_status(&refusal).add_header(&mut trailers);
-    added.expect("the status message is ASCII");
-    trailers
 }
 
 /// Logs who makes a request. Admin commands and backend connections are logged individually. Socket
 /// operations are logged once a minute, with a count.
-fn log_request(known: Option<&(Arc<Principal>, String)>, request: &Request, scope: Scope) {
-    let by = known.map_or("anybody", |(principal, _)| &principal.name);
+fn log_request(credential: &Credential, request: &Request, scope: Scope) {
+    let by = credential.name().unwrap_or("anybody");
     let path = request.uri().path();
     match scope {
         Scope::Operate if request.method() == Method::GET => {
@@ -350,11 +216,11 @@ pub(super) async fn admin_commands(
     next: Next,
 ) -> Response {
     let rule = rule(request.uri().path());
-    match auth.authorize_admin(&request, rule) {
-        Ok(known) => {
-            log_request(known.as_ref(), &request, rule.scope);
+    match auth.access.authorize(&request, rule) {
+        Ok(credential) => {
+            log_request(&credential, &request, rule.scope);
             let run = |request| next.run(request);
-            let response = auth.run_unary(known, rule.scope, request, run).await;
+            let response = auth.run_unary(&credential, rule, request, run).await;
             response.map_err(HttpError::from).into_response()
         }
         Err(refusal) => HttpError::from(refusal).into_response(),

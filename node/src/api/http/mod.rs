@@ -3,7 +3,9 @@
 //! - `listener`: accepts a limited number of connections.
 //! - `serve`: serves HTTP/1 and HTTP/2, with optional TLS.
 //! - `routes`: assembles the router.
-//! - `auth`: authenticates and authorizes requests.
+//! - `auth`: the middleware that authorizes requests.
+//! - `access`: what a caller may do according to the document.
+//! - `open_streams`: the streams that a new document can end.
 //! - `admission`: keeps requests and responses within the node's memory.
 //! - `scopes`: the token scope that each route requires.
 //! - `token_limits`: a limited token's share of the concurrent requests and streams.
@@ -23,6 +25,7 @@
 //! Routes that change anything accept only JSON, so a browser cannot send them cross-site without a
 //! preflight request.
 
+mod access;
 mod admin;
 mod admission;
 mod auth;
@@ -34,6 +37,7 @@ mod forward;
 pub(crate) mod json;
 mod listener;
 mod node;
+mod open_streams;
 mod parameters;
 mod route_list;
 mod routes;

@@ -1,5 +1,8 @@
 //! The token scope that each HTTP route and gRPC method requires.
 
+use axum::extract::Request;
+
+use super::forward::names_node;
 use crate::config::Scope;
 use crate::config::Scope::{Backend, Operate, Publish, Read, Sockets};
 
@@ -17,19 +20,51 @@ pub(super) struct Rule {
     pub(super) collects_acks: bool,
 }
 
-/// The lists that the commands and the console read, although their scope is only `read`.
-const OPERATOR_LISTS: [&str; 4] = [
+/// What the commands and the console read, although its scope is only `read`.
+const OPERATOR_READS: [&str; 8] = [
+    "/metrics",
+    "/v1/status",
+    "/v1/problems",
+    "/v1/openapi.json",
     "/v1/namespaces",
     "/v1/fences",
     "/v1/revocations",
     "/v1/series",
 ];
 
+const GRPC_STATUS: &str = "/roomcast.v1.Api/Status";
+
+/// A restored cluster needs its revocations before its document admits clients.
+const REVOKES: [&str; 2] = ["/v1/revoke", "/roomcast.v1.Api/Revoke"];
+
+/// The queries that diagnose clients.
+const DIAGNOSES: [&str; 3] = ["/v1/refused", "/v1/slow", "/v1/explain"];
+
+/// The commands that can help a node without a majority, and that lose no data. All others need a
+/// majority anyway, or a node without its lease could pass them to one.
+const REPAIRS: [&str; 3] = ["/v1/drain", "/v1/snapshot", "/v1/transfer-leader"];
+
 impl Rule {
     /// Whether the path belongs to an operator's command, as opposed to the data API. A backup
     /// does not, because it contains all events.
-    pub(super) fn is_command(self) -> bool {
-        self.scope == Operate && !self.is_stream || OPERATOR_LISTS.contains(&self.path)
+    pub(super) fn is_local_command(self) -> bool {
+        self.scope == Operate && !self.is_stream || OPERATOR_READS.contains(&self.path)
+    }
+
+    /// Whether the path acts on clients or events, and therefore needs a document.
+    pub(super) fn is_application(self) -> bool {
+        self.scope != Operate && !self.describes_cluster() && !REVOKES.contains(&self.path)
+    }
+
+    /// Whether a token may make this request although a newer document may have removed it.
+    pub(super) fn works_without_lease(self, request: &Request) -> bool {
+        self.describes_cluster()
+            || DIAGNOSES.contains(&self.path)
+            || REPAIRS.contains(&self.path) && !names_node(request)
+    }
+
+    fn describes_cluster(self) -> bool {
+        OPERATOR_READS.contains(&self.path) || self.path == GRPC_STATUS
     }
 
     const fn collecting_acks(mut self) -> Self {
@@ -121,7 +156,7 @@ pub(super) const RULES: &[Rule] = &[
     unary("/roomcast.v1.Api/Members", Read).namespaced(),
     unary("/roomcast.v1.Api/Rooms", Read).namespaced(),
     unary("/roomcast.v1.Api/History", Read).namespaced(),
-    unary("/roomcast.v1.Api/Status", Read),
+    unary(GRPC_STATUS, Read),
     stream("/roomcast.v1.Api/Follow", Read).namespaced(),
     stream("/roomcast.v1.Backend/Serve", Backend).namespaced(),
     unary("/v1/close-namespaces", Operate),

@@ -23,8 +23,8 @@ pub(crate) use event::{EventArguments, event_of, handled_event_of, json, payload
 pub(crate) use follow::followed;
 pub(crate) use lists::{member, remote_socket};
 pub(crate) use refusal::{
-    error_of, grpc_code, http_error_of, http_status, no_such_event, not_found, refusal_status,
-    unauthenticated,
+    error_of, grpc_code, http_error_of, http_status, no_document, no_such_event, not_found,
+    refusal_status, unauthenticated,
 };
 pub(crate) use report::BackendReport;
 pub(crate) use target::{

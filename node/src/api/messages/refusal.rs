@@ -30,6 +30,12 @@ pub(crate) fn unauthenticated(message: &'static str) -> Refusal {
     Refusal::new(Code::Other("unauthenticated"), message)
 }
 
+/// The error of a node that cannot tell what a caller may do. The caller should retry.
+pub(crate) fn no_document() -> Refusal {
+    let message = "this node has no document yet; a new or restored cluster needs `roomcast apply`";
+    Refusal::new(Code::Unavailable, message)
+}
+
 /// Returns the code that a gRPC client or a backend gets.
 ///
 /// They connect to one cell, and the SDKs retry `unavailable` in a queue for all namespaces. A

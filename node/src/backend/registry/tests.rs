@@ -4,9 +4,18 @@ use roomcast_proto::api::{Hello, Registration};
 use roomcast_types::ids::Entropy;
 
 use super::*;
+use crate::backend::assignment::tests::document;
+use crate::config::{LiveDocument, Mode};
 
 const SOCKET: SocketId = SocketId([7; 16]);
 
+/// A registry in which any backend may serve any namespace.
+fn open_registry() -> Registry {
+    let live = LiveDocument::fixed(document(Mode::Development, ""));
+    Registry::new(Assignments::following(live))
+}
+
+/// The last word of `id` is the name of the backend's token.
 fn backend(id: &str, namespaces: &[&str]) -> Arc<Backend> {
     let registration = |name: &&str| Registration {
         namespace: (*name).to_owned(),
@@ -22,7 +31,8 @@ fn backend(id: &str, namespaces: &[&str]) -> Arc<Backend> {
     };
     let description = Description::read(hello).unwrap();
     let transport = Transport::Remote(Tunnel::new(1, id.to_owned()));
-    Backend::new(id.to_owned(), 1, description, transport)
+    let token = id.rsplit(' ').next().unwrap().to_owned();
+    Backend::new(id.to_owned(), 1, token, description, transport)
 }
 
 fn ids(registry: &Registry, namespace: &str) -> Vec<String> {
@@ -35,7 +45,7 @@ fn ids(registry: &Registry, namespace: &str) -> Vec<String> {
 
 #[test]
 fn an_exact_name_wins_over_patterns_until_its_backend_is_removed() {
-    let registry = Registry::new();
+    let registry = open_registry();
     registry.add(backend("all", &["/*"]));
     registry.add(backend("games", &["/game-*"]));
     registry.add(backend("one", &["/game-1", "/*"]));
@@ -52,7 +62,7 @@ fn an_exact_name_wins_over_patterns_until_its_backend_is_removed() {
 
 #[test]
 fn a_socket_is_reassigned_only_when_its_own_backend_is_removed() {
-    let registry = Registry::new();
+    let registry = open_registry();
     for id in ["a", "b", "c"] {
         registry.add(backend(id, &["/"]));
     }
@@ -77,7 +87,7 @@ fn a_socket_is_reassigned_only_when_its_own_backend_is_removed() {
 
 #[test]
 fn the_admitting_backend_serves_the_socket_if_all_backends_admit_clients() {
-    let registry = Registry::new();
+    let registry = open_registry();
     for id in ["admits 1", "admits 2", "admits 3"] {
         registry.add(backend(id, &["/"]));
     }
@@ -109,7 +119,7 @@ fn the_admitting_backend_serves_the_socket_if_all_backends_admit_clients() {
 
 #[test]
 fn connects_go_to_a_backend_that_has_registered_for_admission() {
-    let registry = Registry::new();
+    let registry = open_registry();
     assert_eq!(
         registry.for_connect("/", SOCKET, &[]).err(),
         Some(NotServed)
@@ -154,9 +164,36 @@ fn connects_go_to_a_backend_that_has_registered_for_admission() {
     };
     let transport = Transport::Remote(Tunnel::new(1, "anew".to_owned()));
     let description = Description::read(hello).unwrap();
-    registry.add(Backend::new("anew".to_owned(), 1, description, transport));
+    let (id, token) = ("anew".to_owned(), "admits".to_owned());
+    registry.add(Backend::new(id, 1, token, description, transport));
     assert!(
         registry.for_connect("/", SOCKET, &[]).unwrap().is_none(),
         "it has changed its mind"
     );
+}
+
+#[test]
+fn a_pattern_never_gets_the_namespace_of_another_owner() {
+    let owners = "backends = { '/*' = 'shop', '/game-*' = 'games' }";
+    let live = LiveDocument::fixed(document(Mode::Production, owners));
+    let registry = Registry::new(Assignments::following(live));
+    registry.add(backend("admits shop", &["/*"]));
+    assert_eq!(ids(&registry, "/a"), ["admits shop"]);
+    assert!(!registry.serves("/game-1") && registry.by_key("admits shop", "/game-1").is_none());
+    assert!(registry.for_connect("/game-1", SOCKET, &[]).is_err());
+    registry.add(backend("games", &["/game-*"]));
+    assert_eq!(ids(&registry, "/game-1"), ["games"]);
+}
+
+#[test]
+fn clients_do_not_wait_for_the_decision_of_a_former_owner() {
+    let owned_by = |owners| document(Mode::Production, &format!("backends.'/' = '{owners}'"));
+    let live = LiveDocument::fixed(owned_by("shop games"));
+    let registry = Registry::new(Assignments::following(live.clone()));
+    registry.add(backend("admits shop", &["/"]));
+    registry.add(backend("games", &["/"]));
+    registry.remove(|backend| backend.token == "shop");
+    assert!(registry.for_connect("/", SOCKET, &[]).is_err());
+    live.replace(Some(Arc::new(owned_by("games"))));
+    assert!(registry.for_connect("/", SOCKET, &[]).unwrap().is_none());
 }

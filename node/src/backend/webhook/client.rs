@@ -1,6 +1,6 @@
 //! The HTTP client for webhooks. It signs requests and retries temporary failures until a deadline.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, Uri, header};
 use http_body_util::BodyExt;
 use hyper::body::Body;
+use parking_lot::Mutex;
 use rand::Rng;
 use roomcast_platform::clock::unix_time;
 use roomcast_platform::https::{self, Proxies, SendError, retry_after};
@@ -17,12 +18,12 @@ use roomcast_platform::memory::{Memory, Pool};
 use roomcast_platform::metrics;
 use roomcast_platform::outages::{Activity, Affects, Outages};
 use roomcast_types::limits;
-use tokio::sync::watch;
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 
 use super::message::Message;
 use super::signature::Signer;
-use crate::config::{WebhookSecret, WebhooksSection};
+use crate::config::{Document, LiveDocument, ServeConfig, WebhookSecret};
 use crate::socketio::Socket;
 
 /// The first delay between attempts. Each later delay doubles.
@@ -56,11 +57,14 @@ struct Response {
 }
 
 /// Sends the requests of all webhooks of a node.
-#[derive(Debug)]
 pub(super) struct Client {
-    http: https::Client,
-    /// The current signing secrets.
-    secrets: watch::Receiver<Vec<WebhookSecret>>,
+    /// The clients for `http` and `https` URLs. Each is created for its first request, because a
+    /// node without such a webhook needs no root certificates.
+    http: [OnceCell<https::Client>; 2],
+    ca_file: Option<PathBuf>,
+    live: LiveDocument,
+    /// The signing secrets of the last document that had webhooks.
+    secrets: Mutex<Vec<WebhookSecret>>,
     timeout: Duration,
     /// One slot per request in flight, by namespace.
     running: Arc<Limiter<NamespaceKey>>,
@@ -69,25 +73,63 @@ pub(super) struct Client {
     outages: Arc<Outages>,
 }
 
+/// Checks that this node could call the document's webhooks. Blocks.
+pub(crate) fn check(config: &ServeConfig, document: &Document) -> Result<(), String> {
+    if !document.webhooks.iter().any(|it| https::uses_tls(&it.url)) {
+        return Ok(());
+    }
+    let ca_file = config.tls.outgoing_ca_file.as_deref();
+    http_client(true, ca_file, config.webhooks.timeout()).map(drop)
+}
+
+/// Reads the root certificates, and therefore blocks.
+fn http_client(
+    needs_tls: bool,
+    ca_file: Option<&Path>,
+    timeout: Duration,
+) -> Result<https::Client, String> {
+    https::Client::new(needs_tls, ca_file, Proxies::from_env(), timeout).map_err(|error| {
+        format!("webhooks: {error}; install ca-certificates, or set outgoing-ca-file")
+    })
+}
+
 impl Client {
-    /// # Errors
-    /// A webhook uses HTTPS and this machine has no root certificates.
-    pub(super) fn new(
-        config: &WebhooksSection,
-        secrets: watch::Receiver<Vec<WebhookSecret>>,
-        ca_file: Option<&Path>,
-        memory: &Memory,
-    ) -> std::io::Result<Self> {
-        let needs_tls = config.hooks.iter().any(|hook| https::uses_tls(&hook.url));
-        let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), config.timeout())?;
-        Ok(Self {
-            http,
-            secrets,
-            timeout: config.timeout(),
+    pub(super) fn new(config: &ServeConfig, live: LiveDocument, memory: &Memory) -> Self {
+        Self {
+            http: Default::default(),
+            ca_file: config.tls.outgoing_ca_file.clone(),
+            live,
+            secrets: Mutex::default(),
+            timeout: config.webhooks.timeout(),
             running: table::WEBHOOK_REQUESTS.limiter(),
             bodies: Arc::clone(&memory.webhook_responses),
             outages: Arc::clone(&memory.admission.outages),
+        }
+    }
+
+    async fn http(&self, url: &Uri) -> Result<&https::Client, SendError> {
+        let needs_tls = https::uses_tls(url);
+        let create = || async {
+            let (ca_file, timeout) = (self.ca_file.clone(), self.timeout);
+            let create = move || http_client(needs_tls, ca_file.as_deref(), timeout);
+            let created = tokio::task::spawn_blocking(create).await;
+            created.map_err(|error| error.to_string())?
+        };
+        let client = self.http[usize::from(needs_tls)].get_or_try_init(create);
+        client.await.map_err(|message| SendError {
+            message,
+            is_unreachable: true,
         })
+    }
+
+    /// Signs with the current secrets. After the last webhook is removed, its secrets still sign
+    /// the disconnects of its sockets.
+    fn signer(&self) -> Signer {
+        let mut secrets = self.secrets.lock();
+        if let Some(document) = self.live.get().filter(|it| !it.webhooks.is_empty()) {
+            secrets.clone_from(&document.webhook_secrets);
+        }
+        Signer::new(&secrets)
     }
 
     /// Delivers a message and returns the response body. All attempts carry the same ID. No attempt
@@ -183,13 +225,17 @@ impl Client {
     }
 
     fn log_failure(&self, url: &Uri, why: &str) {
-        let what = format!("{}: {why}", self.http.describe(url));
+        let what = match self.http[usize::from(https::uses_tls(url))].get() {
+            Some(http) => format!("{}: {why}", http.describe(url)),
+            None => format!("{}: {why}", https::redacted(url)),
+        };
         FAILED.count(&what, |webhook, count| {
             tracing::warn!(webhook, count, "webhook requests failed");
         });
     }
 
     async fn attempt(&self, url: &Uri, id: &str, body: &Bytes) -> Result<Response, SendError> {
+        let http = self.http(url).await?;
         let mut request = Request::builder()
             .method(Method::POST)
             .uri(url)
@@ -197,10 +243,10 @@ impl Client {
             .body(body.clone())
             .map_err(|error| error.to_string())?;
         let now_s = unix_time().as_secs();
-        let signed = Signer::new(&self.secrets.borrow()).headers(id, now_s, body);
+        let signed = self.signer().headers(id, now_s, body);
         request.headers_mut().extend(signed);
         let until = Instant::now() + self.timeout;
-        let response = timeout_at(until, self.http.send(request)).await;
+        let response = timeout_at(until, http.send(request)).await;
         let response = response.map_err(|_| TIMED_OUT.to_owned())??;
         let status = response.status();
         let retry_after = retry_after(response.headers(), SystemTime::now());
@@ -284,9 +330,12 @@ mod tests {
     async fn a_message_is_overloaded_only_if_it_was_never_sent() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let url = Uri::try_from(format!("http://{}/", silent.local_addr().unwrap())).unwrap();
+        let http = https::Client::new(false, None, Proxies::none(), PAUSE_MAX).unwrap();
         let client = Client {
-            http: https::Client::new(false, None, Proxies::none(), PAUSE_MAX).unwrap(),
-            secrets: watch::channel(Vec::new()).1,
+            http: [http.into(), OnceCell::new()],
+            ca_file: None,
+            live: LiveDocument::default(),
+            secrets: Mutex::default(),
             timeout: PAUSE_MAX,
             running: Limiter::new(&table::WEBHOOK_REQUESTS, 1),
             bodies: Pool::new(&table::REQUESTS, 100_000),

@@ -20,13 +20,13 @@ mod operations;
 #[cfg(test)]
 pub(crate) mod schemas;
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+pub(crate) use client::check;
 use client::{Client, DeliveryError};
-use http::{StatusCode, Uri};
+use http::StatusCode;
 use message::{ConnectResponse, EventResponse, HandshakeInfo, Message, Reject, SocketInfo};
 use response::{Contents, ResponseBody};
 use roomcast_platform::https::redacted;
@@ -36,14 +36,15 @@ use roomcast_platform::memory::Memory;
 use roomcast_platform::metrics;
 use roomcast_platform::outages::Activity;
 use roomcast_types::limits;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::config::{Webhook as Hook, WebhookSecret, WebhooksSection};
+use super::assignment::Assignment;
+use super::hub::Hub;
+use crate::config::{LiveDocument, ServeConfig, Webhook as Hook};
 use crate::pubsub::retries_by_reconnect;
 use crate::socketio::{
-    Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Namespaces, Refusal,
-    Rejection, Socket, Unadmitted,
+    Ack, Admission, Code, ConnectRequest, Decision, Event, Handler, Known, Refusal, Rejection,
+    SharedCallbacks, Socket, Unadmitted, callbacks,
 };
 
 static UNPARSABLE: LogThrottle = LogThrottle::new();
@@ -52,44 +53,9 @@ static UNREPORTED: LogThrottle = LogThrottle::new();
 static NOT_CONNECTED: LogThrottle = LogThrottle::new();
 static DISCONNECTS_LOST: LogThrottle = LogThrottle::new();
 
-/// Adds the namespaces that webhooks serve. Their requests are signed with the current `secrets`.
-pub(crate) fn open_signed(
-    config: &WebhooksSection,
-    secrets: watch::Receiver<Vec<WebhookSecret>>,
-    ca_file: Option<&Path>,
-    memory: &Memory,
-    mut namespaces: Namespaces,
-) -> std::io::Result<Namespaces> {
-    if config.hooks.is_empty() {
-        return Ok(namespaces);
-    }
-    let client = Arc::new(Client::new(config, secrets, ca_file, memory)?);
-    let notices = table::NOTICES.limiter();
-    let notices_per_user = table::NOTICES_PER_USER.limiter();
-    let notices_per_user_total = table::NOTICES_PER_USER_TOTAL.limiter();
-    for Hook {
-        namespaces: pattern,
-        url,
-    } in config.closest_first()
-    {
-        let handler = Webhook {
-            client: Arc::clone(&client),
-            url,
-            deadline: config.deadline,
-            notices: Arc::clone(&notices),
-            notices_per_user: Arc::clone(&notices_per_user),
-            notices_per_user_total: Arc::clone(&notices_per_user_total),
-        };
-        let serves = move |name: &str| pattern.fit(name).is_some();
-        namespaces = namespaces.open_matching(serves, handler);
-    }
-    Ok(namespaces)
-}
-
-/// The handler for the namespaces of one webhook.
-struct Webhook {
-    client: Arc<Client>,
-    url: Uri,
+/// What all webhooks of a node share. It outlasts documents, so its limits do too.
+pub(crate) struct Webhooks {
+    client: Client,
     /// The longest time that a client waits for the application's response.
     deadline: Duration,
     /// The undelivered disconnect notifications on this node, by namespace.
@@ -99,7 +65,34 @@ struct Webhook {
     notices_per_user_total: Arc<Limiter<User>>,
 }
 
+impl Webhooks {
+    pub(crate) fn new(config: &ServeConfig, live: LiveDocument, memory: &Memory) -> Self {
+        Self {
+            client: Client::new(config, live, memory),
+            deadline: config.webhooks.deadline,
+            notices: table::NOTICES.limiter(),
+            notices_per_user: table::NOTICES_PER_USER.limiter(),
+            notices_per_user_total: table::NOTICES_PER_USER_TOTAL.limiter(),
+        }
+    }
+}
+
+/// Returns the handler that calls `hook`.
+pub(super) fn handler(hub: Arc<Hub>, hook: Arc<Hook>) -> SharedCallbacks {
+    callbacks(Arc::new(Webhook { hub, hook }))
+}
+
+/// The handler for the namespaces of one webhook.
+struct Webhook {
+    hub: Arc<Hub>,
+    hook: Arc<Hook>,
+}
+
 impl Webhook {
+    fn assignment(&self) -> Assignment {
+        Assignment::Webhook(Arc::clone(&self.hook))
+    }
+
     /// Like [`Self::call`] for a connected socket, and reports the outcome for the detection of
     /// outages.
     async fn call_for(
@@ -132,18 +125,19 @@ impl Webhook {
         message: &Message<'_>,
         sender: Option<&Socket>,
     ) -> Result<T, DeliveryError> {
-        let deadline = Instant::now() + self.deadline;
+        let webhooks = &self.hub.webhooks;
+        let deadline = Instant::now() + webhooks.deadline;
         let kind = message.kind();
-        let response_body = self
+        let response_body = webhooks
             .client
-            .deliver(&self.url, message, sender, deadline)
+            .deliver(&self.hook.url, message, sender, deadline)
             .await?;
         match response::read(&response_body) {
             Ok(ResponseBody::Contents(contents)) => Ok(contents),
             Ok(ResponseBody::Receipt) => {
                 metrics::webhook_receipts().increment(1);
                 RECEIPTS.count(
-                    &format!("{} {kind}", redacted(&self.url)),
+                    &format!("{} {kind}", redacted(&self.hook.url)),
                     |webhook, count| {
                         tracing::warn!(
                             webhook,
@@ -155,7 +149,7 @@ impl Webhook {
                 Ok(T::default())
             }
             Err(error) => {
-                let what = format!("{} {kind}: {error}", redacted(&self.url));
+                let what = format!("{} {kind}: {error}", redacted(&self.hook.url));
                 UNPARSABLE.count(&what, |webhook, count| {
                     tracing::warn!(webhook, count, "webhook responses cannot be parsed");
                 });
@@ -172,6 +166,12 @@ impl Handler for Webhook {
         request: &ConnectRequest<'_>,
         known: Known<'_>,
     ) -> Result<Decision, Unadmitted> {
+        if self
+            .hub
+            .is_reassigned(request.namespace, &self.assignment())
+        {
+            return Err(Unadmitted::Later);
+        }
         let message = Message::Connect {
             namespace: request.namespace,
             auth: request.auth,
@@ -193,6 +193,13 @@ impl Handler for Webhook {
     /// Closes the connection if the application does not respond. The client then reconnects
     /// automatically.
     async fn on_connect(&self, socket: &Socket) {
+        let tracked = self.hub.sockets.entry(socket, &self.assignment());
+        if self
+            .hub
+            .is_reassigned(socket.namespace(), &tracked.assignment)
+        {
+            return socket.retry_connect();
+        }
         let _permit = socket.call_permit().await;
         let message = Message::Connected {
             namespace: socket.namespace(),
@@ -262,16 +269,20 @@ impl Handler for Webhook {
 
     /// Runs in the background, so the deadline is longer than a client would wait.
     async fn on_disconnect(&self, socket: &Socket, reason: &str) {
+        self.hub.sockets.take(socket);
         // The session continues on another connection, which sends its own `connected`.
         if socket.continues_elsewhere(reason).await {
             return;
         }
         let (namespace, user) = (socket.namespace(), socket.user());
-        if let Some(_in_namespace) = self
+        let webhooks = &self.hub.webhooks;
+        if let Some(_in_namespace) = webhooks
             .notices_per_user
             .try_reserve(&user.in_namespace(namespace), 1)
-            && let Some(_in_total) = self.notices_per_user_total.try_reserve(&user, 1)
-            && let Some(_slot) = self.notices.try_reserve(&NamespaceKey::new(namespace), 1)
+            && let Some(_in_total) = webhooks.notices_per_user_total.try_reserve(&user, 1)
+            && let Some(_slot) = webhooks
+                .notices
+                .try_reserve(&NamespaceKey::new(namespace), 1)
         {
             let message = Message::Disconnect {
                 namespace: socket.namespace(),
@@ -279,12 +290,12 @@ impl Handler for Webhook {
                 reason,
             };
             let deadline = Instant::now() + limits::WEBHOOK_NOTICE_DEADLINE;
-            let delivered = self
+            let delivered = webhooks
                 .client
-                .deliver(&self.url, &message, None, deadline)
+                .deliver(&self.hook.url, &message, None, deadline)
                 .await;
             if let Err(error) = delivered {
-                let url = redacted(&self.url);
+                let url = redacted(&self.hook.url);
                 tracing::debug!(url, ?error, "a disconnect webhook was not delivered");
                 DISCONNECTS_LOST.count(&url, |webhook, count| {
                     tracing::warn!(webhook, count, "disconnect webhooks were not delivered");

@@ -159,7 +159,7 @@ fn port_over(
     owners: Option<Arc<dyn Owners>>,
 ) -> ClientPort {
     let http = HttpSettings {
-        cors: Cors::AnyOrigin,
+        origins: Cors::AnyOrigin.into(),
         ..HttpSettings::standard()
     };
     port_speaking(

@@ -10,7 +10,7 @@ use http::HeaderValue;
 use super::polling::POLLING;
 use super::*;
 use crate::client_port::bundle::ClientBundle;
-use crate::config::CLIENT_BUNDLE_FILES;
+use crate::config::{CLIENT_BUNDLE_FILES, Document, LiveDocument, Mode, ServeConfig};
 
 pub(super) fn port_with_http(http: HttpSettings) -> ClientPort {
     let upper = Arc::new(Upper::default());
@@ -114,7 +114,7 @@ const GOOD: &str = "http://good.example";
 
 fn from_origin(cors: Cors) -> ClientPort {
     port_with_http(HttpSettings {
-        cors,
+        origins: cors.into(),
         ..HttpSettings::standard()
     })
 }
@@ -182,6 +182,31 @@ async fn listed_origins_are_allowed_with_credentials() {
         bad,
         format!("{credentials} | access-control-allow-headers: x-one | {METHODS} | {common}")
     );
+}
+
+#[tokio::test]
+async fn the_origins_follow_the_document() {
+    let line = format!("GET {POLLING}");
+    for (mode, unlisted) in [(Mode::Production, "200"), (Mode::Development, "403")] {
+        let (mut config, live) = (ServeConfig::defaults(), LiveDocument::default());
+        config.mode = mode;
+        let port = port_with_http(HttpSettings::from_config(&config, live.clone()).unwrap());
+        let listing = |origin| {
+            let text = format!("cors_origins = ['http://a', '{origin}']");
+            Some(Arc::new(Document::of(mode, &text, &[])))
+        };
+        for (document, status, is_allowed) in [
+            (None, unlisted, false),
+            (listing(GOOD), "200", true),
+            (listing("http://two.example"), unlisted, false),
+            (listing(GOOD), "200", true),
+            (None, unlisted, false),
+        ] {
+            live.replace(document);
+            let (got, headers) = said_to(&port, &line, Some(GOOD)).await;
+            assert_eq!((&*got, headers.contains(GOOD)), (status, is_allowed));
+        }
+    }
 }
 
 #[tokio::test]
@@ -282,7 +307,7 @@ async fn a_bundle_is_compressed_and_may_be_missing() {
     let port = port_with_http(HttpSettings {
         path: "/ws".to_owned(),
         bundle: Some(bundle(dir.path())),
-        cors: Cors::Anonymous,
+        origins: Cors::Anonymous.into(),
         ..HttpSettings::standard()
     });
     let request = "GET /ws/socket.io.js HTTP/1.1\r\nHost: a\r\nAccept-Encoding: gzip, br\r\n";

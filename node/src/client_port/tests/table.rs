@@ -254,7 +254,7 @@ async fn unknown_paths_get_404() {
 #[tokio::test]
 async fn the_preflight_response_matches_the_expected_bytes() {
     let port = port_with_http(HttpSettings {
-        cors: Cors::AnyOrigin,
+        origins: Cors::AnyOrigin.into(),
         ..HttpSettings::standard()
     });
     let request = "OPTIONS /socket.io/?EIO=4&transport=polling HTTP/1.1\nHost: a\n\

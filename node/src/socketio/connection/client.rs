@@ -34,6 +34,7 @@ use super::unfinished::UnfinishedSockets;
 use super::wrong_parser;
 use crate::auth::namespace_query;
 use crate::client_port::user_at;
+use crate::config::LiveDocument;
 use crate::socketio::Answer;
 use crate::socketio::connect::Connecting;
 use crate::socketio::connect::errors::connection_full;
@@ -61,8 +62,6 @@ pub(super) const MAIN: &str = "/";
 pub struct Clients {
     cluster: Arc<Cluster>,
     pub(crate) namespaces: Namespaces,
-    /// The maximum event size in this node's configuration. The cluster's limit may be larger.
-    event_bytes_max: usize,
     /// The rate limit for CONNECT packets per connection, if any.
     connects: Option<Rate>,
     /// Prioritizes resumes when many clients connect at once.
@@ -74,8 +73,8 @@ pub struct Clients {
 impl Clients {
     /// Serves `namespaces` through `cluster`.
     #[must_use]
-    pub fn new(cluster: Arc<Cluster>, namespaces: Namespaces, event_bytes_max: usize) -> Arc<Self> {
-        Self::limited(cluster, namespaces, event_bytes_max, None, usize::MAX)
+    pub fn new(cluster: Arc<Cluster>, namespaces: Namespaces) -> Arc<Self> {
+        Self::limited(cluster, namespaces, None, usize::MAX)
     }
 
     /// Like [`Clients::new`], with a rate limit for the CONNECT packets of each connection, and
@@ -83,7 +82,6 @@ impl Clients {
     pub(crate) fn limited(
         cluster: Arc<Cluster>,
         namespaces: Namespaces,
-        event_bytes_max: usize,
         connects: Option<Rate>,
         sessions_max: usize,
     ) -> Arc<Self> {
@@ -91,7 +89,6 @@ impl Clients {
             capacity: ConnectionCapacity::new(sessions_max, &cluster.memory().connections),
             cluster,
             namespaces,
-            event_bytes_max,
             connects,
             connect_queue: Arc::default(),
             unfinished: UnfinishedSockets::default(),
@@ -109,8 +106,7 @@ impl Clients {
     /// The maximum size of a packet with its attachments: an event, plus the name, target and key
     /// that a publish adds.
     fn packet_bytes_max(&self) -> usize {
-        let event_bytes_max = self.cluster.event_bytes_max().max(self.event_bytes_max);
-        event_bytes_max + limits::PACKET_OVERHEAD_BYTES_MAX
+        self.cluster.event_bytes_max() + limits::PACKET_OVERHEAD_BYTES_MAX
     }
 }
 
@@ -120,16 +116,17 @@ impl Clients {
 pub struct Door {
     clients: Late<Arc<Clients>>,
     gate: Option<Gate>,
-    /// Whether the maximum message size follows the cluster's maximum event size.
-    follows_events: bool,
+    /// The node's document. `None` in tests that assemble a node without documents.
+    live: Option<LiveDocument>,
 }
 
 impl Door {
-    /// Makes the maximum message size follow the cluster's current maximum event size.
+    /// Admits clients only while a document is in effect, and makes the maximum message size follow
+    /// the cluster's current maximum event size.
     #[must_use]
-    pub(crate) fn following_events(self) -> Self {
+    pub(crate) fn following(self, live: LiveDocument) -> Self {
         Self {
-            follows_events: true,
+            live: Some(live),
             ..self
         }
     }
@@ -158,9 +155,12 @@ impl Door {
 
 impl Acceptor for Door {
     fn admit(&self) -> Result<(), Refused> {
+        let live = self.live.as_ref();
         let reason = match self.clients.get() {
             None => "this node is waiting for its cluster",
             Some(clients) if !clients.cluster.has_lease() => "no quorum",
+            Some(_) if live.is_some_and(|it| it.get().is_none()) => "this node has no document",
+            Some(_) if live.is_some_and(|it| it.for_admission().is_none()) => "no quorum",
             Some(clients) if clients.connect_queue.is_full() => {
                 "too many clients are connecting at once"
             }
@@ -181,7 +181,7 @@ impl Acceptor for Door {
 
     fn max_payload(&self, configured: usize) -> usize {
         match self.clients.get() {
-            Some(clients) if self.follows_events => {
+            Some(clients) if self.live.is_some() => {
                 clients.cluster.event_bytes_max() + limits::MESSAGE_FRAMING_BYTES
             }
             _ => configured,
@@ -512,13 +512,18 @@ impl ClientConnection {
         auth: Option<Bytes>,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<(), CloseReason> {
+        // Without a document no namespace is known, and a rejection would be final.
+        if !self.clients.namespaces.admits_clients() {
+            metrics::connects("unavailable").increment(1);
+            return Err(CloseReason::NoQuorum);
+        }
         let Some(handler) = self.clients.namespaces.find(namespace) else {
             NOT_SERVED.count(namespace, |namespace, count| {
                 tracing::warn!(
                     namespace,
                     count,
-                    "clients rejected: no handler or backend serves their namespace; see \
-                     --backend-policies"
+                    "clients rejected: the document has no policy, backend or webhook for their \
+                     namespace"
                 );
             });
             metrics::connects("no_namespace").increment(1);

@@ -12,19 +12,16 @@ use serde_json::Value;
 use tower::ServiceExt;
 
 use super::scopes::served;
-use super::{Fake, open};
+use super::{Fake, closed, open};
 use crate::api::grpc;
 use crate::api::http::{ApiAuth, json};
 use crate::api::operations::Operations;
-use crate::config::{ApiOpen, ApiTokens};
+use crate::config::ApiOpen;
 
 const TOKEN: &str = "a-token-of-this-test-1";
 
 fn tokens() -> ApiAuth {
-    let mut file = tempfile::NamedTempFile::new().unwrap();
-    std::io::Write::write_all(&mut file, format!("test all {TOKEN}\n").as_bytes()).unwrap();
-    let tokens = ApiTokens::read(file.path().to_str().unwrap()).unwrap();
-    ApiAuth::watching(tokio::sync::watch::channel(tokens).1, ApiOpen::ALL)
+    ApiAuth::with_tokens(&format!("test all {TOKEN}"), ApiOpen::ALL).1
 }
 
 async fn ask(access: &ApiAuth, request: Request<Body>) -> Response {
@@ -72,12 +69,8 @@ async fn protected_routes_require_a_valid_token() {
     let basic = format!("Basic {TOKEN}");
     let cases: [(ApiAuth, Option<&str>, [u16; 6]); 7] = [
         (open(), None, [200, 200, 200, 200, 503, 503]),
-        (ApiAuth::closed(), None, [200, 403, 200, 403, 403, 403]),
-        (
-            ApiAuth::closed(),
-            Some(&right),
-            [200, 403, 200, 403, 403, 403],
-        ),
+        (closed(), None, [200, 403, 200, 403, 403, 403]),
+        (closed(), Some(&right), [200, 403, 200, 403, 403, 403]),
         (tokens(), None, [200, 401, 200, 401, 401, 401]),
         (tokens(), Some(&wrong), [200, 401, 200, 401, 401, 401]),
         (tokens(), Some(&basic), [200, 401, 200, 401, 401, 401]),
@@ -102,12 +95,12 @@ async fn protected_routes_require_a_valid_token() {
 #[tokio::test]
 async fn without_tokens_only_loopback_may_read_the_status_or_send_commands() {
     let cases = [
-        (ApiAuth::closed(), Some("127.0.0.1:9"), false),
-        (ApiAuth::closed(), Some("[::1]:9"), false),
-        (ApiAuth::closed(), Some("[::ffff:127.0.0.1]:9"), false),
-        (ApiAuth::closed(), Some("192.0.2.1:9"), true),
-        (ApiAuth::closed(), Some("[::ffff:192.0.2.1]:9"), true),
-        (ApiAuth::closed(), None, true),
+        (closed(), Some("127.0.0.1:9"), false),
+        (closed(), Some("[::1]:9"), false),
+        (closed(), Some("[::ffff:127.0.0.1]:9"), false),
+        (closed(), Some("192.0.2.1:9"), true),
+        (closed(), Some("[::ffff:192.0.2.1]:9"), true),
+        (closed(), None, true),
         (open(), Some("192.0.2.1:9"), false),
         (tokens(), Some("192.0.2.1:9"), false),
     ];
@@ -156,7 +149,7 @@ async fn without_tokens_loopback_may_suspend_a_customer_but_read_no_events() {
                 .uri(path)
                 .header(header::CONTENT_TYPE, "application/json")
                 .extension(ConnectInfo(SocketAddr::from((peer, 9))));
-            let answer = ask(&ApiAuth::closed(), request.body(Body::from("{}")).unwrap()).await;
+            let answer = ask(&closed(), request.body(Body::from("{}")).unwrap()).await;
             let is_rejected = answer.status() == StatusCode::FORBIDDEN;
             assert_eq!(is_rejected, !is_allowed, "{path} from {peer:?}");
         }
@@ -174,9 +167,9 @@ async fn without_tokens_a_web_page_or_a_proxy_is_not_a_local_caller() {
     ] {
         for (access, path, expected) in [
             (open(), "/v1/status", in_development),
-            (ApiAuth::closed(), "/v1/status", in_production),
+            (closed(), "/v1/status", in_production),
             (open(), "/metrics", 200),
-            (ApiAuth::closed(), "/metrics", 200),
+            (closed(), "/metrics", 200),
         ] {
             let peer = ConnectInfo(SocketAddr::from(([127, 0, 0, 1], 9)));
             let request = Request::get(path).header(name, value).extension(peer);
@@ -211,7 +204,7 @@ async fn grpc_has_the_same_access_control_as_http() {
     let right = format!("Bearer {TOKEN}");
     for (access, authorization, code, word) in [
         (open(), None, "14", "unavailable"),
-        (ApiAuth::closed(), Some(&*right), "7", "forbidden"),
+        (closed(), Some(&*right), "7", "forbidden"),
         (tokens(), None, "16", "unauthenticated"),
         (tokens(), Some("Bearer x"), "16", "unauthenticated"),
         (tokens(), Some(&*right), "14", "unavailable"),
@@ -246,10 +239,10 @@ async fn a_cross_origin_form_cannot_call_grpc_methods() {
 #[tokio::test]
 async fn a_forbidden_response_names_the_setting_that_grants_access() {
     let request = Request::post("/v1/publish").header(header::CONTENT_TYPE, "application/json");
-    let answer = ask(&ApiAuth::closed(), request.body(Body::from("{}")).unwrap()).await;
+    let answer = ask(&closed(), request.body(Body::from("{}")).unwrap()).await;
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     let said: Value = serde_json::from_slice(&body).unwrap();
     assert_eq!(said["error"]["code"], "forbidden");
     let message = said["error"]["message"].as_str().unwrap();
-    assert!(message.contains("--api-token-file"), "{message}");
+    assert!(message.contains("api_token_file"), "{message}");
 }

@@ -4,6 +4,7 @@ mod access;
 mod document;
 mod http2;
 mod namespaces;
+mod new_documents;
 pub(super) mod schemas;
 mod scopes;
 
@@ -27,6 +28,7 @@ use super::error::{AdminError, HttpError};
 use super::status::PeerReport;
 use super::*;
 use crate::api::messages::BackendReport;
+use crate::config::{ApiOpen, Document, LiveDocument, Mode, ServeConfig};
 
 #[derive(Default)]
 struct Fake {
@@ -47,6 +49,7 @@ impl StatusSource for Fake {
             away: 1,
             hash: String::new(),
             hash_at: None,
+            document_version: 8,
         };
         NodeReport {
             node_id: 1,
@@ -81,10 +84,18 @@ impl StatusSource for Fake {
             settings: vec![SettingInForce {
                 key: "retention".to_owned(),
                 value: "30m".to_owned(),
-                node: Some(2),
-                since_ms: None,
-                here: Some("10m".to_owned()),
             }],
+            document: Some(crate::document::DocumentStatus {
+                version: 8,
+                applied_ms: 1_700_000_000_000,
+                problem: None,
+                pending: vec![crate::document::PendingLimit {
+                    key: "retention_count".to_owned(),
+                    value: "1000".to_owned(),
+                    wanted: "100".to_owned(),
+                }],
+                has_old_secret: false,
+            }),
         }
     }
 
@@ -143,7 +154,44 @@ impl Commands for Fake {
 
 /// The access mode of a node in development.
 fn open() -> ApiAuth {
-    ApiAuth::for_development(Some(Default::default()))
+    following(
+        Mode::Development,
+        LiveDocument::fixed(empty(Mode::Development)),
+    )
+}
+
+/// The access mode of a production node without tokens.
+fn closed() -> ApiAuth {
+    following(
+        Mode::Production,
+        LiveDocument::fixed(empty(Mode::Production)),
+    )
+}
+
+fn following(mode: Mode, live: LiveDocument) -> ApiAuth {
+    let mut config = ServeConfig::defaults();
+    config.mode = mode;
+    ApiAuth::new(&config, live)
+}
+
+fn empty(mode: Mode) -> Document {
+    Document::of(mode, "", &[])
+}
+
+/// A production document with these lines of a token file.
+fn with_tokens(lines: &str) -> Option<Arc<Document>> {
+    let (text, files) = ("api_token_file = 'tokens'", [("tokens", lines)]);
+    Some(Arc::new(Document::of(Mode::Production, text, &files)))
+}
+
+impl ApiAuth {
+    /// The access of a production node with these lines of a token file, and its document.
+    pub(in crate::api) fn with_tokens(lines: &str, open: ApiOpen) -> (LiveDocument, Self) {
+        let (mut config, live) = (ServeConfig::defaults(), LiveDocument::default());
+        config.api.open = open;
+        live.replace(with_tokens(lines));
+        (live.clone(), Self::new(&config, live))
+    }
 }
 
 struct Fixture {
@@ -203,7 +251,7 @@ async fn status_has_the_shape_of_the_contract() {
     let group = |group: u32, leader: Value| {
         json!({
             "group": group, "leader": leader, "term": 3, "applied": 12, "first": 1,
-            "connected": 2, "away": 1, "hash": "", "hash_at": null,
+            "connected": 2, "away": 1, "hash": "", "hash_at": null, "document_version": 8,
         })
     };
     let groups = [group(0, json!(2)), group(1, Value::Null)];
@@ -215,9 +263,13 @@ async fn status_has_the_shape_of_the_contract() {
         }], "gateways": [{ "id": 9, "address": "g:1", "connected": 4 }], "backends": [{
             "id": "b", "name": "chat", "node": 2, "namespaces": ["/chat"], "open_calls": 3,
         }],
-        "settings": [{
-            "key": "retention", "value": "30m", "node": 2, "since_ms": null, "here": "10m",
-        }],
+        "settings": [{ "key": "retention", "value": "30m" }],
+        "awaiting_restart": [],
+        "document": {
+            "version": 8, "applied_ms": 1_700_000_000_000_u64, "problem": null,
+            "pending": [{ "key": "retention_count", "value": "1000", "wanted": "100" }],
+            "has_old_secret": false,
+        },
     });
     assert_eq!(answer, expected);
     let (_, answer) = port

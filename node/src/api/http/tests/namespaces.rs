@@ -11,18 +11,17 @@ use prost::Message as _;
 use roomcast_proto::api::{PublishBatchRequest, PublishRequest, RoomsRequest};
 use roomcast_types::limits;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
-use super::Fake;
 use super::scopes::{ask, method, served};
+use super::{Fake, with_tokens};
 use crate::api::grpc;
 use crate::api::http::ApiAuth;
 use crate::api::http::json::router;
 use crate::api::http::scopes::RULES;
 use crate::api::operations::Operations;
-use crate::config::{ApiOpen, ApiTokens, Scope};
+use crate::config::{ApiOpen, LiveDocument, Scope};
 use crate::socketio::testing::Node;
 use crate::socketio::{Io, Namespaces};
 
@@ -33,7 +32,7 @@ const TOKENS: &str = "ops all ops-0123456789abcdef\n\
 struct Port {
     node: Node,
     router: Router,
-    tokens: watch::Sender<ApiTokens>,
+    live: LiveDocument,
 }
 
 impl Port {
@@ -41,15 +40,10 @@ impl Port {
         let node = Node::start_with_groups(Namespaces::closed(), 2).await;
         let operations = Arc::new(Operations::default());
         operations.unlock(Io::new(Arc::clone(&node.cluster), "/".into()));
-        let (tokens, current) = watch::channel(ApiTokens::parse(TOKENS).unwrap());
+        let (live, auth) = ApiAuth::with_tokens(TOKENS, ApiOpen::NONE);
         let grpc = grpc::router(Arc::clone(&operations), Arc::new(Fake::default()));
-        let auth = ApiAuth::watching(current, ApiOpen::NONE);
         let router = served(router(operations), grpc).with_auth(auth);
-        Self {
-            node,
-            router,
-            tokens,
-        }
+        Self { node, router, live }
     }
 
     async fn send(&self, token: &str, uri: &str, kind: &str, body: Vec<u8>) -> Response {
@@ -188,7 +182,7 @@ async fn no_path_serves_a_limited_token_outside_its_namespaces() {
         403
     );
     // The Admin UI shows all namespaces.
-    let auth = ApiAuth::watching(port.tokens.subscribe(), ApiOpen::NONE);
+    let (_, auth) = ApiAuth::with_tokens(TOKENS, ApiOpen::NONE);
     assert!(!auth.grants("acme-0123456789abcdef", Scope::Operate));
     port.node.end().await;
 }
@@ -240,8 +234,7 @@ async fn a_stream_ends_when_its_token_loses_a_namespace() {
     let narrower = TOKENS
         .replace("ops all", "ops all,/ops")
         .replace("/shop-*", "/shop-2");
-    port.tokens
-        .send_replace(ApiTokens::parse(&narrower).unwrap());
+    port.live.replace(with_tokens(&narrower));
     for stream in streams {
         assert_eq!(code(&stream), "");
         assert_eq!(text(stream).await, "");

@@ -11,11 +11,10 @@ use futures_util::stream;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
 use serde_json::Value;
-use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::ServiceExt;
 
-use super::Fake;
+use super::{Fake, with_tokens};
 use crate::api::grpc;
 use crate::api::http::diagnostics;
 use crate::api::http::json::{self, OPENAPI};
@@ -24,7 +23,7 @@ use crate::api::http::{ApiAuth, Services};
 use crate::api::http::{admin, settings, status};
 use crate::api::operations::Operations;
 use crate::backend::BackendDoor;
-use crate::config::{ApiOpen, ApiTokens, Scope};
+use crate::config::{ApiOpen, LiveDocument, Scope};
 use crate::diagnostics::Diagnostics;
 
 /// The protobuf definitions of the port's services.
@@ -37,7 +36,7 @@ const GRPC: &str = "application/grpc";
 const SOON: Duration = Duration::from_secs(30);
 
 /// For each scope, one token with only that scope and one with all others.
-fn tokens() -> ApiTokens {
+fn tokens() -> String {
     let words = Scope::ALL.map(Scope::name);
     let lines = words.map(|word| {
         let others: Vec<&str> = words.into_iter().filter(|other| *other != word).collect();
@@ -45,12 +44,11 @@ fn tokens() -> ApiTokens {
         let only = format!("only-{word} {word} {word}-0123456789abcdef\n");
         only + &format!("no-{word} {others} no-{word}-0123456789abcdef\n")
     });
-    ApiTokens::parse(&lines.concat()).unwrap()
+    lines.concat()
 }
 
-fn auth(open: ApiOpen) -> (watch::Sender<ApiTokens>, ApiAuth) {
-    let (changes, tokens) = watch::channel(tokens());
-    (changes, ApiAuth::watching(tokens, open))
+fn auth(open: ApiOpen) -> (LiveDocument, ApiAuth) {
+    ApiAuth::with_tokens(&tokens(), open)
 }
 
 pub(super) fn served(http: Router, grpc: Router) -> Services {
@@ -212,7 +210,7 @@ async fn only_routes_configured_as_open_need_no_token() {
 }
 
 /// Sends one chunk and then keeps the response open. Signals when the request body has ended.
-fn endless(ended: tokio::sync::mpsc::Sender<()>) -> routing::MethodRouter {
+pub(super) fn endless(ended: tokio::sync::mpsc::Sender<()>) -> routing::MethodRouter {
     routing::any(move |request: Request<Body>| async move {
         tokio::spawn(async move {
             let _whole = request.into_body().collect().await;
@@ -248,13 +246,13 @@ async fn a_stream_ends_when_its_token_no_longer_authorizes_it() {
     }
     // Removing an unrelated token ends neither stream.
     let left = "a read read-0123456789abcdef\nb backend backend-0123456789abcdef";
-    changes.send_replace(ApiTokens::parse(left).unwrap());
+    changes.replace(with_tokens(left));
     let still = timeout(Duration::from_millis(100), follow.frame()).await;
     assert!(still.is_err(), "{still:?}");
     assert!(endings.is_empty());
 
     // One token is removed, and the other changes its scope.
-    changes.send_replace(ApiTokens::parse("b read backend-0123456789abcdef").unwrap());
+    changes.replace(with_tokens("b read backend-0123456789abcdef"));
     let end = timeout(SOON, follow.frame()).await.unwrap();
     assert!(end.is_none(), "{end:?}");
     let end = timeout(SOON, serve.frame()).await.unwrap().unwrap();
@@ -286,11 +284,11 @@ async fn a_request_is_rejected_if_its_token_is_removed_before_its_body_arrives()
         .filter(|rule| !rule.is_stream)
         .map(|rule| rule.path);
     for path in unary.filter(|path| method(path) == Method::POST) {
-        changes.send_replace(tokens());
+        changes.replace(with_tokens(&tokens()));
         let body = Body::from_stream(stream::pending::<Result<Bytes, std::io::Error>>());
         let mut response = Box::pin(router.clone().oneshot(post(path, body)));
         assert!(futures_util::poll!(&mut response).is_pending(), "{path}");
-        changes.send_replace(ApiTokens::parse("other all other-0123456789abcdef").unwrap());
+        changes.replace(with_tokens("other all other-0123456789abcdef"));
         let response = timeout(SOON, response).await.expect(path).unwrap();
         match is_grpc(path) {
             true => assert_eq!(response.headers()["grpc-status"], "16", "{path}"),
@@ -307,6 +305,6 @@ async fn a_backup_fails_visibly_when_its_token_is_removed() {
         .await
         .unwrap();
     assert_eq!(response.status(), 200);
-    changes.send_replace(ApiTokens::parse("other all other-0123456789abcdef").unwrap());
+    changes.replace(with_tokens("other all other-0123456789abcdef"));
     response.into_body().collect().await.unwrap_err();
 }

@@ -1,32 +1,29 @@
-//! Tests the fallback policies, which apply while no backend serves a namespace.
+//! Tests what clients get while no backend serves a namespace.
 
 use roomcast_proto::api::{Hello, Registration};
 
 use crate::mock::MockBackend;
-use crate::node::Node;
+use crate::node::{Node, WITH_TOKENS};
 
-const TOKEN: &str = "0123456789abcdef";
+const OWNERS: &str = "backends = { '/a' = 'test', '/other' = 'test', '/wait' = 'test' }";
 
-/// Starts a production node with an API token.
-async fn in_production(policies: &str) -> Node {
-    let settings = [("mode", "production"), ("backend_policies", policies)];
-    Node::with_file("api_token_file", &format!("test all {TOKEN}"), &settings).await
+/// Guests may also use `/lab-*`.
+async fn in_production(wait: &str) -> Node {
+    let settings = [("mode", "production"), ("test_backend_wait", wait)];
+    let document = format!("{WITH_TOKENS}\n{OWNERS}\n['/lab-*'.guests]\nr = 'join members'");
+    Node::with_document(&settings, &document).await
 }
 
-const POLICIES: &str = "/other=wait,/wait=wait,/refuse=refuse,/lab-*=builtin";
+async fn in_development(wait: &str) -> Node {
+    Node::with_document(&[("test_backend_wait", wait)], OWNERS).await
+}
 
 #[tokio::test]
-async fn the_fallback_applies_while_no_backend_is_connected() {
-    let node = Node::with_policies("production", POLICIES, "300ms").await;
+async fn without_a_backend_a_namespace_is_closed_or_built_in_or_its_clients_retry() {
+    let node = in_production("300ms").await;
     let mut client = node.client().await;
     client.send("40/nobody,").await;
     assert!(client.next_but_pings().await.contains("Invalid namespace"));
-    client.send("40/refuse,").await;
-    let refused = client.next_but_pings().await;
-    assert!(
-        refused.starts_with("44/refuse,") && refused.contains("unavailable"),
-        "{refused}"
-    );
     client.send("40/lab-1,").await;
     client.connected("/lab-1").await;
     client.send(r#"42/lab-1,1["join","r"]"#).await;
@@ -43,7 +40,7 @@ async fn the_fallback_applies_while_no_backend_is_connected() {
 
 #[tokio::test]
 async fn waiting_clients_are_served_when_a_backend_connects() {
-    let node = Node::with_policies("development", POLICIES, "10s").await;
+    let node = in_development("10s").await;
     let mut client = node.client().await;
     client.send("40/wait,").await;
     client.is_silent().await;
@@ -68,7 +65,7 @@ async fn waiting_clients_are_served_when_a_backend_connects() {
 
 #[tokio::test]
 async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_comes() {
-    let node = Node::with_policies("development", POLICIES, "300ms").await;
+    let node = in_development("300ms").await;
     let mut program = node.program(&["/wait"]).await;
     let mut client = node.client().await;
     client.send(r#"40/wait,{"meta":true}"#).await;
@@ -91,24 +88,23 @@ async fn a_join_with_a_starting_point_is_repeated_by_a_reconnect_if_no_backend_c
 /// This is the situation after all nodes of a cluster have restarted.
 #[tokio::test]
 async fn a_node_that_has_just_started_waits_for_backends_that_it_has_never_seen() {
-    let node = in_production("").await;
+    let node = in_production("10s").await;
     let mut client = node.client().await;
-    client.send("40/chat,").await;
+    client.send("40/wait,").await;
     client.is_silent().await;
-    let (api, hello) = (node.server.api_addr(), MockBackend::hello(&["/chat"]));
-    let program = MockBackend::try_dial_with(api, hello, Some(TOKEN)).await;
+    let program = node.dial_as("test", MockBackend::hello(&["/wait"])).await;
     program.expect("it is welcome").welcome("ann").await;
-    client.connected("/chat").await;
+    client.connected("/wait").await;
     node.end().await;
 }
 
 #[tokio::test]
 async fn in_production_a_client_that_a_backend_admits_has_no_rights_without_a_policy() {
-    let node = in_production("/*=wait").await;
+    let node = in_production("10s").await;
     let mut hello = MockBackend::hello(&["/a"]);
     hello.namespaces[0].events = vec!["own".to_owned()];
     hello.namespaces[0].builtin = true;
-    let program = MockBackend::try_dial_with(node.server.api_addr(), hello, Some(TOKEN)).await;
+    let program = node.dial_as("test", hello).await;
     let mut program = program.expect("it is welcome");
     let (mut client, _) = node.joined(&mut program).await;
     for event in ["join", "history", "members", "presence"] {
@@ -139,7 +135,7 @@ async fn lets_in_by_decision_alone(node: Node, mut barkeeper: MockBackend) {
 
 #[tokio::test]
 async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
-    let node = Node::with_policies("development", "", "10s").await;
+    let node = in_development("10s").await;
     let admitting = node.program(&["/club"]).await;
     let hello = Hello {
         name: "barkeeper".to_owned(),
@@ -158,7 +154,7 @@ async fn no_client_is_admitted_while_the_admitting_backend_is_disconnected() {
 
 #[tokio::test]
 async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_connects() {
-    let node = Node::with_policies("development", "/club=builtin", "10s").await;
+    let node = in_development("10s").await;
     let mut hello = MockBackend::hello(&["/club"]);
     (hello.namespaces[0].admits, hello.namespaces[0].guarded) = (false, true);
     let barkeeper = MockBackend::dial(node.server.api_addr(), hello).await;
@@ -167,7 +163,7 @@ async fn a_guarded_namespace_admits_no_client_before_its_admitting_backend_conne
 
 #[tokio::test]
 async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
-    let node = Node::with_policies("production", POLICIES, "300ms").await;
+    let node = in_production("300ms").await;
     let mut client = node.client().await;
     client
         .send(r#"40/lab-1,{"identity":"root","data":{"admin":true}}"#)
@@ -187,7 +183,7 @@ async fn in_production_the_built_in_handler_ignores_self_declared_identities() {
 
 #[tokio::test]
 async fn events_without_a_backend_go_to_the_built_in_handler_or_are_unknown() {
-    let node = Node::with_policies("development", POLICIES, "300ms").await;
+    let node = in_development("300ms").await;
     let registration = |name: &str| Registration {
         namespace: name.to_owned(),
         events: vec!["mine".to_owned()],
