@@ -35,9 +35,14 @@ export interface Backend {
 export interface Setting {
   key: string;
   value: string;
-  node: number | null;
-  since_ms: number | null;
-  here: string | null;
+}
+
+export interface DocumentStatus {
+  version: number;
+  applied_ms: number;
+  problem: string | null;
+  pending: { key: string; value: string; wanted: string }[];
+  has_old_secret: boolean;
 }
 
 export interface Status {
@@ -51,6 +56,8 @@ export interface Status {
   groups: Group[];
   backends: Backend[];
   settings: Setting[];
+  document: DocumentStatus | null;
+  awaiting_restart?: string[];
 }
 
 export interface Problem {

@@ -13,6 +13,9 @@ import { bytes, count, known, lasted, milliseconds, percent } from "./words.js";
 const NEARLY_FULL = 0.9;
 // Free disk space below this multiple of the reserve is highlighted.
 const ROOMY = 2;
+const NOT_CREATED =
+  "This node has not joined a cluster yet. To create a new one, start all of its initial nodes " +
+  "and run `roomcast apply --create`.";
 
 /**
  * @typedef {object} Node
@@ -163,7 +166,7 @@ export function nodes(status) {
       "Nodes",
       core.length > 0
         ? table("Nodes", core, key, MEMBER)
-        : note("soft", "The cluster is not bootstrapped yet. Start all of its initial nodes."),
+        : note("soft", NOT_CREATED),
     ),
     edge.length > 0 && section("Gateways", table("Gateways", edge, key, GATEWAY)),
   ];

@@ -109,10 +109,12 @@ const type = (page) => page.run(`document.getElementById("say").dispatchEvent(ne
 // Waits until every node has loaded the rules, which it shows by allowing a new room.
 async function setPolicy(rules) {
   const room = `probe-${sockets.length}`;
-  writeFileSync(join(cluster.directory, "policy.toml"), `${rules}\n"${room}" = "join"\n`);
+  const document = join(cluster.directory, "cluster.toml");
+  const [keys] = readFileSync(document, "utf8").split('["/"]');
+  writeFileSync(document, `${keys}${rules}\n"${room}" = "join"\n`);
   for (const node of [1, 2, 3]) {
     const probe = await client("Probe", `http://127.0.0.1:${Number(new URL(cluster.balancer).port) + node}`);
-    await until(`node ${node} has reloaded`, async () => (await probe.outcome("join", room)) === "ok");
+    await until(`node ${node} has the document`, async () => (await probe.outcome("join", room)) === "ok");
   }
 }
 
@@ -260,10 +262,10 @@ const checks = {
     await choose(ada, "rooms", "# lobby");
     await eve.expect("ok", "publish", "lobby", "chat", { text: "Who am I?", nick: "Grace" });
     await shows(ada, ".who", ["unknown sender"], -1);
-    await contains(ada, "problem", "policy.toml");
+    await contains(ada, "problem", "cluster.toml");
     await until("the newest message is in view", () => ada.run(atEnd));
     await ada.run("socket.io.engine.close(); null");
-    await contains(ada, "people-problem", "policy.toml");
+    await contains(ada, "people-problem", "cluster.toml");
     await save("edited-policy", ada);
   },
 

@@ -29,7 +29,6 @@ use roomcast_engine::{
     Message, Refused, SessionHandle,
 };
 use roomcast_platform::shutdown::Tasks;
-use roomcast_state::Settings;
 use roomcast_types::ids::Entropy;
 
 /// The limit for both sessions and HTTP connections.
@@ -98,9 +97,8 @@ pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
     } else {
         let adapter = adapter(data_dir.path()).await?;
         let namespaces = Namespaces::closed().open("/", Suite).open("/custom", Suite);
-        let event_bytes_max = Settings::DEFAULT.event_bytes_max as usize;
         let door = Door::default();
-        door.unlock(Clients::new(adapter, namespaces, event_bytes_max));
+        door.unlock(Clients::new(adapter, namespaces));
         Arc::new(door)
     };
     let engine =
@@ -114,7 +112,7 @@ pub(crate) async fn start(flags: &Flags) -> Result<Server, Box<dyn Error>> {
         owners: None,
         http: HttpSettings {
             path: flags.path.clone(),
-            cors: Cors::AnyOrigin,
+            origins: Cors::AnyOrigin.into(),
             ..HttpSettings::standard()
         },
         extra: None,

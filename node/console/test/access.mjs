@@ -19,8 +19,8 @@ const SHOWN_MS = 60000;
 
 const cluster = await Cluster.create({ members: 1 });
 after(() => cluster.stop());
-const tokens = cluster.write("api-tokens", `operator all ${TOKEN}\n`);
-cluster.command = [binary(), "serve", "--groups", "1", "--api-token-file", tokens];
+cluster.settings = { api_token_file: cluster.write("api-tokens", `operator all ${TOKEN}\n`) };
+cluster.command = [binary(), "serve", "--groups", "1"];
 await cluster.start();
 const api = `http://${cluster.nodes[0].api}`;
 
@@ -100,4 +100,13 @@ test("without a token, the page says that it cannot see the cluster's problems",
   assert.doesNotMatch(await page.text(), /No problems found|has not joined|does not respond/);
   await page.click("token-button");
   await page.shows("An API token is required");
+});
+
+test("the settings show the version of the document", async () => {
+  const page = await open("settings");
+  await page.enter(TOKEN);
+  await page.shows("version 1");
+  await cluster.apply({ settings: { retention: "7h" } });
+  await page.shows("version 2");
+  await page.shows("7h");
 });

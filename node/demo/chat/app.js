@@ -1,4 +1,4 @@
-// The chat of `roomcast dev --mode production`. It has no backend: policy.toml and the tokens of
+// The chat of `roomcast dev --mode production`. It has no backend: the policy and the tokens of
 // the login server decide what each user may do.
 
 import { Conversation, TYPING_MS } from "./conversation.js";

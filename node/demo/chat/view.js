@@ -6,7 +6,7 @@
  * @import {Profile, User} from "./login.js"
  */
 
-const POLICY_HINT = "To restore the demo's policy, delete policy.toml in the data directory and restart.";
+const POLICY_HINT = "To restore the demo's policy, delete cluster.toml in the data directory and restart.";
 
 /** @param {string} action @param {unknown} error */
 export function explain(action, error) {

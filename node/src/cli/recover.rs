@@ -75,7 +75,8 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         save(&disk, path).map_err(|error| format!("{path}: {error}"))?;
         write!(
             output,
-            "\n\nwrote the backup {path}; restore it with `roomcast restore`"
+            "\n\nwrote the backup {path}; restore it with `roomcast restore`, and then run \
+             `roomcast apply`"
         )?;
         return Ok(output);
     }

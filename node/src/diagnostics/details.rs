@@ -9,6 +9,7 @@ use super::gateways::GatewayWatch;
 use super::hosts::NodeName;
 use super::reading::Reading;
 use super::round_trips::RoundTrip;
+use crate::document::DocumentStatus;
 use crate::socketio::INVALID_NAMESPACE;
 
 /// The latest rejections whose namespaces a problem names.
@@ -23,6 +24,9 @@ pub(super) struct Evidence<'a> {
     pub(super) now: &'a Reading,
     pub(super) cluster: &'a Cluster,
     pub(super) gateways: &'a GatewayWatch,
+    pub(super) document: Option<&'a DocumentStatus>,
+    /// The keys that have changed in the node's configuration file.
+    pub(super) awaiting_restart: &'a [String],
 }
 
 impl Evidence<'_> {
@@ -32,7 +36,7 @@ impl Evidence<'_> {
     }
 
     /// Adopts a reason from a lower crate, which calls its node "this node".
-    fn reason(&self, reason: Option<String>) -> Vec<String> {
+    pub(super) fn reason(&self, reason: Option<String>) -> Vec<String> {
         Vec::from_iter(reason.map(|reason| self.node.as_subject_of(&reason)))
     }
 }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use roomcast_cluster::{ApiRequestHandler, Cluster};
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::late::Late;
-use roomcast_platform::metrics::{self, Metrics};
+use roomcast_platform::metrics::Metrics;
 use roomcast_platform::process;
 use roomcast_types::ids::{NodeId, SocketId};
 use roomcast_types::limits;
@@ -16,6 +16,7 @@ use serde::Deserialize;
 
 use super::backups::{self, BackupWatch};
 use super::causes;
+use super::configuration::LocalSettings;
 use super::details::Evidence;
 use super::explain;
 use super::explanation::{ExplainQuery, Explanation};
@@ -31,12 +32,14 @@ use super::remote::{self, QueryError};
 use super::round_trips::RoundTrip;
 use super::series::{Series, SeriesReport};
 use super::totals::Totals;
+use crate::config::{ServeConfig, SettingDigests};
+use crate::document::Documents;
 use crate::socketio::Refusal;
 
 /// The number of readings retained for the rules: five minutes' worth, plus one.
 const READINGS_MAX: usize = 31;
-/// How often a member compares the access settings of all nodes, for the metric.
-const COMPARE_EVERY: Duration = Duration::from_secs(60);
+/// How often a member fetches the profiles, so that it still knows the host of a node that fails.
+const PROFILES_EVERY: Duration = Duration::from_secs(60);
 
 /// Answers diagnostic queries. Until the node has joined its cluster, it reports on this node only.
 #[derive(Debug)]
@@ -45,6 +48,8 @@ pub(crate) struct Diagnostics {
     node: NodeId,
     metrics: Metrics,
     cluster: Late<Arc<Cluster>>,
+    documents: Late<Arc<Documents>>,
+    local: Mutex<LocalSettings>,
     refresh: Late<Box<dyn Fn() + Send + Sync>>,
     history: Mutex<History>,
     gateways: Arc<GatewayWatch>,
@@ -77,6 +82,8 @@ impl Diagnostics {
             node,
             metrics,
             cluster: Late::new(),
+            documents: Late::new(),
+            local: Mutex::default(),
             refresh: Late::new(),
             history: Mutex::default(),
             gateways: Arc::default(),
@@ -115,15 +122,31 @@ impl Diagnostics {
         self.profile.lock().warnings = warnings;
     }
 
-    /// Replaces the digests of this node's access settings, by name. Each name is compared only
-    /// among the nodes that have it.
-    pub(crate) fn set_access_settings(&self, digests: BTreeMap<String, String>) {
-        self.profile.lock().access = digests;
+    /// Gives access to the node's configuration and to its document.
+    pub(crate) fn describe(&self, config: &ServeConfig, documents: &Arc<Documents>) {
+        self.local.lock().digests = config.digests();
+        self.documents.set(Arc::clone(documents));
     }
 
-    /// The digests of this node's access settings, by name.
-    pub(crate) fn access_settings(&self) -> BTreeMap<String, String> {
-        self.profile.lock().access.clone()
+    /// The documents, or the reason why this node has none yet.
+    pub(crate) fn documents(&self) -> Result<&Arc<Documents>, String> {
+        let starting = || "this node is starting".to_owned();
+        self.documents.get().ok_or_else(starting)
+    }
+
+    /// The digests of the settings with which this node started.
+    pub(crate) fn setting_digests(&self) -> SettingDigests {
+        self.local.lock().digests.clone()
+    }
+
+    /// Replaces the keys that have changed in this node's configuration file since its start.
+    pub(crate) fn set_awaiting_restart(&self, keys: Vec<String>) {
+        self.local.lock().awaiting_restart = keys;
+    }
+
+    /// The keys that have changed in this node's configuration file since its start.
+    pub(crate) fn awaiting_restart(&self) -> Vec<String> {
+        self.local.lock().awaiting_restart.clone()
     }
 
     /// Wraps the handler of requests from other nodes, to handle those of the diagnostics.
@@ -141,7 +164,7 @@ impl Diagnostics {
         &self.backups
     }
 
-    /// Watches the gateways, the backups and all nodes' access settings until the node stops.
+    /// Watches the gateways, the backups and all nodes' profiles until the node stops.
     pub(crate) async fn watch_cluster(
         self: Arc<Self>,
         cluster: Arc<Cluster>,
@@ -150,19 +173,18 @@ impl Diagnostics {
         tokio::join!(
             self.gateways.run(&cluster),
             self.backups.run(&cluster, backup_age_max),
-            self.compare_access(&cluster)
+            self.follow_profiles(&cluster)
         );
     }
 
-    /// Only members compare, so that the requests grow linearly with the number of gateways.
-    async fn compare_access(&self, cluster: &Cluster) {
+    /// Only members ask, so that the requests grow linearly with the number of gateways.
+    async fn follow_profiles(&self, cluster: &Cluster) {
         if cluster.consensus().is_gateway() {
             return;
         }
         loop {
-            tokio::time::sleep(COMPARE_EVERY).await;
-            let differences = profiles::differences(&self.profiles().await);
-            metrics::access_differences().set(differences.len() as f64);
+            tokio::time::sleep(PROFILES_EVERY).await;
+            self.profiles().await;
         }
     }
 
@@ -176,8 +198,7 @@ impl Diagnostics {
         all.into_values().collect()
     }
 
-    /// The profiles of all nodes, ordered by id. A node that does not respond keeps its last one,
-    /// so that a timeout does not restart the delay of the alert.
+    /// The profiles of all nodes, ordered by id. A node that does not respond keeps its last one.
     async fn profiles(&self) -> Vec<Profile> {
         let mut all: Vec<Profile> = Vec::new();
         if let Some(cluster) = self.cluster.get() {
@@ -262,6 +283,8 @@ impl Diagnostics {
         let host = self.profile.lock().node_host();
         let node = NodeName::of(self.node(), host.as_slice());
         let matches = problems::detect(&self.history.lock().readings, &now);
+        let document = self.documents.get().map(|it| it.status());
+        let awaiting_restart = self.awaiting_restart();
         let details = |found: &RuleMatch<'_>| match self.cluster.get() {
             Some(cluster) => (found.rule.details)(&Evidence {
                 node,
@@ -269,6 +292,8 @@ impl Diagnostics {
                 now: &now,
                 cluster,
                 gateways: &self.gateways,
+                document: document.as_ref(),
+                awaiting_restart: &awaiting_restart,
             }),
             None => Vec::new(),
         };
@@ -296,7 +321,7 @@ impl Diagnostics {
                 .all(|member| member.id != missing.node);
             all.add_unreached(reporter, missing, &hosts, is_gateway);
         }
-        all.add_profiles(reporter, &profiles);
+        all.config_warnings = profiles::warnings(&profiles);
         all.hosts = hosts;
         all.problems = causes::arrange(all.problems);
         all

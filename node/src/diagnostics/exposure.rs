@@ -1,8 +1,8 @@
-//! Logs at startup who can access each port.
+//! Logs who can access each port under a document.
 
 use std::net::SocketAddr;
 
-use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Mode, Permissions, ServeConfig};
+use crate::config::{ApiOpen, ApiTokens, CorsOrigins, Document, Mode, ServeConfig};
 
 /// A port and a description of who can access it.
 #[derive(Debug, PartialEq, Eq)]
@@ -13,9 +13,9 @@ struct PortAccess {
     open_to: String,
 }
 
-/// Logs the summary. `permissions` is the content of the policy file.
-pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
-    for access in ports(config, permissions) {
+/// Logs the summary.
+pub(crate) fn log(config: &ServeConfig, document: &Document) {
+    for access in ports(config, document) {
         let PortAccess {
             port,
             address,
@@ -26,7 +26,7 @@ pub(crate) fn log(config: &ServeConfig, permissions: &Permissions) {
     }
 }
 
-fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
+fn ports(config: &ServeConfig, document: &Document) -> [PortAccess; 3] {
     let tls = |is_there| if is_there { "yes" } else { "no" };
     let nodes = match config.tls.secret {
         Some(_) => "nodes with the cluster secret",
@@ -36,14 +36,14 @@ fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
         PortAccess {
             port: "client",
             address: config.listen.client,
-            tls: tls(config.tls.client_port.is_some()),
-            open_to: clients(config, permissions),
+            tls: tls(config.tls.has_client_tls()),
+            open_to: clients(config, document),
         },
         PortAccess {
             port: "API",
             address: config.listen.api,
-            tls: tls(config.tls.api_port.is_some()),
-            open_to: api_callers(config),
+            tls: tls(config.tls.has_api_tls()),
+            open_to: api_callers(config, document),
         },
         PortAccess {
             port: "peer",
@@ -54,44 +54,43 @@ fn ports(config: &ServeConfig, permissions: &Permissions) -> [PortAccess; 3] {
     ]
 }
 
-fn clients(config: &ServeConfig, permissions: &Permissions) -> String {
+fn clients(config: &ServeConfig, document: &Document) -> String {
     let mut parts = Vec::new();
     if config.mode == Mode::Development {
         parts.push("any client, with all permissions in every namespace (development)".to_owned());
     }
-    if config.jwt.is_given() && config.mode == Mode::Production {
+    if document.jwt.is_given() && config.mode == Mode::Production {
         parts.push("tokens are checked".to_owned());
     }
+    let permissions = &document.policy;
     let takes = |guests: bool| {
         let namespaces = permissions.namespaces();
         namespaces.filter(move |name| permissions.takes_guests(name) == guests)
     };
     list(
         &mut parts,
-        "clients with a token, subject to the policy file",
+        "clients with a token, subject to the policy",
         takes(false),
     );
     list(
         &mut parts,
-        "clients with a token and guests, subject to the policy file",
+        "clients with a token and guests, subject to the policy",
         takes(true),
     );
-    let hooks = config.webhooks.hooks.iter();
+    let hooks = document.webhooks.iter();
     let hooks = hooks.map(|hook| hook.namespaces.as_str());
     list(&mut parts, "clients that a webhook admits", hooks);
+    let owned = document.backends.iter().map(|(it, _)| it.as_str());
+    list(&mut parts, "clients that a backend admits", owned);
     if config.mode == Mode::Production {
-        parts.push(match config.api.tokens {
-            Some(_) => "in all other namespaces: clients that a backend or this application admits"
-                .to_owned(),
-            None => "in all other namespaces: clients that this application admits".to_owned(),
-        });
+        parts.push("in all other namespaces: clients that this application admits".to_owned());
     }
     parts.push(
-        match (&config.http.cors_origins, config.mode) {
+        match (&document.cors_origins, config.mode) {
             (Some(CorsOrigins::Any), _) => "pages of any origin",
             (None, Mode::Development) => "pages on loopback",
             (Some(CorsOrigins::Off), _) | (None, Mode::Production) => "no CORS headers",
-            (Some(CorsOrigins::Listed(_)), _) => "pages of the origins in cors-origins",
+            (Some(CorsOrigins::Listed(_)), _) => "pages of the origins in cors_origins",
         }
         .to_owned(),
     );
@@ -106,12 +105,12 @@ fn list<'a>(parts: &mut Vec<String>, who: &str, namespaces: impl Iterator<Item =
     }
 }
 
-fn api_callers(config: &ServeConfig) -> String {
-    match (&config.api.tokens, config.mode) {
+fn api_callers(config: &ServeConfig, document: &Document) -> String {
+    match (&document.api_tokens, config.mode) {
         (Some(tokens), _) => with_tokens(tokens, config.api.open),
         (None, Mode::Development) => "any program, for all requests".to_owned(),
         (None, Mode::Production) => {
-            "without api-token-file: no application requests; status and commands on loopback"
+            "without api_token_file: no application requests; status and commands on loopback"
                 .to_owned()
         }
     }

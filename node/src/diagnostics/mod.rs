@@ -12,7 +12,8 @@
 //! - `paths`: the paths of requests for diagnostics.
 //! - `remote`: queries other nodes.
 //! - `hosts`: names nodes by their hosts.
-//! - `profiles`: compares the nodes' access settings, and collects their configuration warnings.
+//! - `profiles`: collects the nodes' host names and configuration warnings.
+//! - `configuration`: the state of the document, and the settings that wait for a restart.
 //! - `hidden_events`: the events that a change of retention has hidden.
 //! - `gateways`: detects gateways that stopped responding.
 //! - `backups`: the time of the last good backup.
@@ -26,7 +27,7 @@
 //! - `overload`: who uses a scarce resource.
 //! - `service`: whether clients are served.
 //! - `sampler`: samples the engine and the groups into the metrics.
-//! - `exposure`: logs at startup who can access each port.
+//! - `exposure`: logs who can access each port.
 //! - `admin_ui`: the server side of the Socket.IO Admin UI.
 //!
 //! All numbers come from the node's metrics, so the console and the alerts always agree.
@@ -49,6 +50,7 @@ mod problems;
 mod round_trips;
 
 mod backups;
+mod configuration;
 mod gateways;
 mod hidden_events;
 mod hosts;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::hidden_events;
 use super::hosts::{NodeHost, NodeName};
-use super::profiles::{self, ConfigWarning, Profile};
+use super::profiles::ConfigWarning;
 use super::reading::{Reading, Sample};
 use super::remote::QueryError;
 use super::round_trips::RoundTrip;
@@ -128,20 +128,6 @@ impl Problems {
             let scope = Rule::named(&problem.name).map(|rule| rule.scope);
             scope != Some(RuleScope::EveryNode) || problem.nodes.len() >= responding
         });
-    }
-
-    /// Compares the nodes' current profiles. The result replaces that of the periodic comparisons.
-    pub(super) fn add_profiles(&mut self, reporter: NodeName<'_>, all: &[Profile]) {
-        self.problems.retain(|it| it.name != profiles::RULE);
-        let details = profiles::differences(all);
-        if !details.is_empty() {
-            let rule = Rule::named(profiles::RULE).expect("the rule is in RULES");
-            self.problems.push(Problem {
-                details,
-                ..Problem::new(reporter, rule, &[])
-            });
-        }
-        self.config_warnings = profiles::warnings(all);
     }
 
     /// Records a node that did not respond to `reporter`. That is a problem even before a metric
@@ -291,7 +277,11 @@ mod tests {
             ("roomcast_gateways_lost 1", "GatewayDown"),
             ("roomcast_events_hidden 5", hidden_events::RULE),
             ("roomcast_grace_periods 1", ""),
-            ("roomcast_access_differences 1", profiles::RULE),
+            ("roomcast_document_loaded 0", "NoDocument"),
+            ("roomcast_document_loaded 1", ""),
+            ("roomcast_document_old_secret 1", "DocumentHasOldSecret"),
+            ("roomcast_limits_pending 2", "LimitsPending"),
+            ("roomcast_settings_awaiting_restart 1", "RestartPending"),
             ("roomcast_config_warnings 1", ""),
             ("roomcast_voters 1", ""),
             ("roomcast_voters 2", "TwoVoters"),

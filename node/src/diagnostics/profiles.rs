@@ -1,9 +1,5 @@
-//! Exchanges and compares the nodes' profiles: host name, access settings and warnings.
-//!
-//! Profiles have their own request between nodes, so that `/v1/problems` does not reveal the
-//! digests of the access settings.
+//! Exchanges the nodes' profiles: their host names and configuration warnings.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,14 +11,10 @@ use roomcast_proto::peer::AskResponse;
 use roomcast_types::ids::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::hosts::{NodeHost, NodeName};
+use super::hosts::NodeHost;
 
 /// API clients cannot send this request, because every request that a node forwards has a query.
 pub(super) const PATH: &str = "/peer/profile";
-/// The name of the alert rule for differing access settings.
-pub(super) const RULE: &str = "AccessSettingsDiffer";
-/// The nodes that one list in a sentence names.
-const NAMED_MAX: usize = 10;
 
 /// What a node reports about itself.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -30,8 +22,6 @@ pub(super) struct Profile {
     pub(super) node: NodeId,
     pub(super) gateway: bool,
     pub(super) host: Option<String>,
-    /// The digest of each access setting. A node that serves no clients has none.
-    pub(super) access: BTreeMap<String, String>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -69,43 +59,6 @@ pub(super) fn warnings(profiles: &[Profile]) -> Vec<ConfigWarning> {
     by_text.into_iter().map(warning).collect()
 }
 
-/// One sentence for each value of an access setting other than the most common one. It names both
-/// sides, because the most common value may be the outdated one.
-pub(super) fn differences(profiles: &[Profile]) -> BTreeSet<String> {
-    let settings: BTreeSet<&String> = profiles.iter().flat_map(|it| it.access.keys()).collect();
-    let mut sentences = BTreeSet::new();
-    for setting in settings {
-        let mut by_digest: BTreeMap<&String, Vec<&Profile>> = BTreeMap::new();
-        for profile in profiles {
-            if let Some(digest) = profile.access.get(setting) {
-                by_digest.entry(digest).or_default().push(profile);
-            }
-        }
-        let mut sides: Vec<Vec<&Profile>> = by_digest.into_values().collect();
-        sides.sort_by_key(|side| (Reverse(side.len()), side[0].node));
-        for side in &sides[1..] {
-            let (these, most) = (names(side), names(&sides[0]));
-            sentences.insert(format!(
-                "{setting}: the value on {these} differs from that on {most}"
-            ));
-        }
-    }
-    sentences
-}
-
-fn names(profiles: &[&Profile]) -> String {
-    let name = |profile: &&Profile| {
-        let role = if profile.gateway { "gateway" } else { "node" };
-        let host = profile.node_host();
-        format!("{role} {}", NodeName::of(profile.node, host.as_slice()))
-    };
-    let named: Vec<String> = profiles.iter().take(NAMED_MAX).map(name).collect();
-    match profiles.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
-
 /// Handles the requests for this node's profile, and passes all other requests on.
 pub(super) struct Responder<Next> {
     pub(super) own: Arc<Mutex<Profile>>,
@@ -131,49 +84,12 @@ impl<Next: ApiRequestHandler> ApiRequestHandler for Responder<Next> {
 mod tests {
     use super::*;
 
-    /// Nodes 1, 2 and so on, each with one character as its policy. A node with `?` reports none.
-    fn with_policies(policies: &str) -> Vec<Profile> {
-        let profile = |(node, policy): (NodeId, char)| {
-            let mut access = BTreeMap::from([("audience".to_owned(), "same".to_owned())]);
-            if policy != '?' {
-                access.insert("policy".to_owned(), policy.to_string());
-            }
-            Profile {
-                node,
-                access,
-                ..Profile::default()
-            }
-        };
-        (1..).zip(policies.chars()).map(profile).collect()
-    }
-
-    #[test]
-    fn a_difference_names_the_setting_and_both_sides() {
-        for (policies, expected) in [
-            ("aaa", vec![]),
-            ("a?a", vec![]),
-            ("abb", vec![("node 1", "node 2, node 3")]),
-            ("aab", vec![("node 3", "node 1, node 2")]),
-            ("ba", vec![("node 2", "node 1")]),
-            ("cba", vec![("node 2", "node 1"), ("node 3", "node 1")]),
-        ] {
-            let sentence = |(these, most): (&str, &str)| {
-                format!("policy: the value on {these} differs from that on {most}")
-            };
-            let expected: BTreeSet<String> = expected.into_iter().map(sentence).collect();
-            assert_eq!(
-                differences(&with_policies(policies)),
-                expected,
-                "{policies}"
-            );
-        }
-        let many = differences(&with_policies("aaaaaaaaaaaab"));
-        assert!(many.first().unwrap().ends_with("node 10 and 2 more"));
-    }
-
     #[test]
     fn a_warning_of_several_nodes_is_listed_once() {
-        let mut profiles = with_policies("aaa");
+        let mut profiles = [1, 2, 3].map(|node| Profile {
+            node,
+            ..Profile::default()
+        });
         profiles[0].warnings = vec!["no audience".to_owned()];
         profiles[2].warnings = vec!["no audience".to_owned()];
         let (text, nodes) = ("no audience".to_owned(), BTreeSet::from([1, 3]));

@@ -11,6 +11,8 @@ use roomcast_platform::metrics::{self, Metrics};
 use roomcast_platform::process;
 use roomcast_types::ids::NodeId;
 
+use crate::document::Documents;
+
 const EVERY: Duration = Duration::from_secs(1);
 /// The number of ticks between samples of the replicated state, which may have many namespaces.
 const STATE_TICKS: u32 = 5;
@@ -18,6 +20,7 @@ const STATE_TICKS: u32 = 5;
 /// Runs until the node stops. `round_trip_max` is the `peer-round-trip` setting.
 pub(crate) async fn run(
     cluster: Arc<Cluster>,
+    documents: Arc<Documents>,
     engine: Arc<Engine>,
     recorder: Metrics,
     round_trip_max: Duration,
@@ -38,7 +41,7 @@ pub(crate) async fn run(
         }
         process();
         super::overload::sample(&cluster);
-        sample_health(&cluster, serves_clients);
+        sample_health(&cluster, &documents, serves_clients);
         sessions(&engine.counters().values());
         groups(&cluster, &mut leaders);
         round_trips(&cluster, &mut measured);
@@ -55,9 +58,10 @@ fn process() {
 }
 
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
-pub(crate) fn sample_health(cluster: &Cluster, serves_clients: bool) {
+pub(crate) fn sample_health(cluster: &Cluster, documents: &Documents, serves_clients: bool) {
     voters(cluster);
-    super::service::sample(cluster, serves_clients);
+    super::configuration::sample(documents);
+    super::service::sample(cluster, documents, serves_clients);
     let mut groups = cluster.groups().iter();
     let is_splitting = groups.any(|group| group.with_state(|state| state.is_splitting()));
     metrics::split_unfinished().set(f64::from(u8::from(is_splitting)));

@@ -77,6 +77,8 @@ const NOW: &[(&str, &str)] = &[
     ("peers_up", "roomcast_peer_up"),
     ("backup_age_seconds", "roomcast_backup_age_seconds"),
     ("backup_overdue", "roomcast_backup_overdue"),
+    ("document_version", "roomcast_document_version"),
+    ("document_loaded", "roomcast_document_loaded"),
 ];
 
 /// Like [`NOW`], for the samples with the label `resource="state"`: the size and the limit.

@@ -5,6 +5,7 @@ use roomcast_platform::metrics;
 use roomcast_platform::outages::{Activity, Outage};
 
 use super::details::Evidence;
+use crate::document::Documents;
 
 /// The activities of `roomcast_failing_namespaces`.
 const ACTIVITIES: [Activity; 3] = [Activity::Connect, Activity::Publish, Activity::Call];
@@ -12,9 +13,9 @@ const ACTIVITIES: [Activity; 3] = [Activity::Connect, Activity::Publish, Activit
 const NAMED_MAX: usize = 5;
 
 /// `serves_clients` is false for the role `core`.
-pub(super) fn sample(cluster: &Cluster, serves_clients: bool) {
+pub(super) fn sample(cluster: &Cluster, documents: &Documents, serves_clients: bool) {
     let outages = &cluster.memory().admission.outages;
-    let is_ready = cluster.ready().is_ok();
+    let is_ready = cluster.ready().is_ok() && documents.ready().is_ok();
     metrics::ready().set(f64::from(u8::from(is_ready)));
     // Load balancers send the clients of a node that is not ready to the other nodes.
     if !is_ready {

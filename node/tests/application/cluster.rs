@@ -14,7 +14,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::node::{LIMIT, Person, named};
+use crate::node::{LIMIT, Person, SECRET, create, named};
 
 /// Three nodes with one client each. All clients are in `r`, and the last is also in `quiet`.
 struct Cluster {
@@ -40,6 +40,7 @@ impl Cluster {
             .map(|(id, p)| format!("{id}={}", address(p)))
             .collect();
         let (list, seed) = (list.join(","), address(&peers[0]).to_string());
+        let seeds = peers.iter().map(|peer| address(peer).to_string()).collect();
         let gone: Arc<Mutex<Vec<String>>> = Arc::default();
         let mut dirs = Vec::new();
         let mut starting = Vec::new();
@@ -51,9 +52,8 @@ impl Cluster {
             starting.push(building.start());
             dirs.push(dir);
         }
-        let started = timeout(LIMIT, join_all(starting))
-            .await
-            .expect("they found a cluster");
+        let (started, ()) = tokio::join!(timeout(LIMIT, join_all(starting)), create(seeds, ""));
+        let started = started.expect("they bootstrap a cluster");
         let servers: Vec<Server> = started.into_iter().map(|s| s.expect("it starts")).collect();
         for server in &servers {
             timeout(LIMIT, server.ready()).await.expect("it is ready");
@@ -108,7 +108,7 @@ fn config(id: u64, dir: &TempDir, list: &str, peer: String) -> ServeConfig {
         ("api-addr", free()),
         ("peer-addr", peer),
         ("initial-cluster", list.to_owned()),
-        ("secret", "01234567".repeat(4)),
+        ("secret", SECRET.to_owned()),
         ("groups", "1".to_owned()),
         ("disk-reserve-bytes", "0".to_owned()),
     ];
@@ -149,7 +149,7 @@ async fn an_application_on_a_gateway_reads_what_a_member_reads() {
     let flags = [
         ("role", "gateway".to_owned()),
         ("seeds", cluster.seed.clone()),
-        ("secret", "01234567".repeat(4)),
+        ("secret", SECRET.to_owned()),
         ("client-addr", "127.0.0.1:0".to_owned()),
         ("api-addr", "127.0.0.1:0".to_owned()),
         ("peer-addr", peer.local_addr().expect("bound").to_string()),

@@ -17,7 +17,7 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-use crate::node::{LIMIT, Person, named};
+use crate::node::{LIMIT, Person, SECRET, create, named};
 
 /// The IDs of the sessions whose expiry was reported on any node.
 type Expired = Arc<Mutex<Vec<String>>>;
@@ -31,7 +31,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    async fn start(settings: &[(&'static str, &str)]) -> Self {
+    async fn start(document: &str) -> Self {
         let mut bound = Vec::new();
         for _ in 0..3 {
             let peer = tokio::net::TcpListener::bind("127.0.0.1:0").await;
@@ -48,21 +48,17 @@ impl Nodes {
         let configs: Vec<ServeConfig> = (1..)
             .zip(addresses.iter().zip(&dirs))
             .map(|(id, (address, dir))| {
-                let mut flags = vec![
+                let flags = [
                     ("node-id", format!("{id}")),
                     ("data-dir", dir.path().display().to_string()),
                     ("client-addr", "127.0.0.1:0".to_owned()),
                     ("api-addr", "127.0.0.1:0".to_owned()),
                     ("peer-addr", address.clone()),
                     ("initial-cluster", list.clone()),
-                    ("secret", "01234567".repeat(4)),
+                    ("secret", SECRET.to_owned()),
                     ("groups", "1".to_owned()),
                     ("disk-reserve-bytes", "0".to_owned()),
                 ];
-                let more = settings
-                    .iter()
-                    .map(|(key, value)| (*key, (*value).to_owned()));
-                flags.extend(more);
                 ServeConfig::from_settings(flags).expect("it is right")
             })
             .collect();
@@ -71,10 +67,10 @@ impl Nodes {
             let building = Server::builder(config.clone()).peer_listener(peer);
             building.namespace("/app", application(&expired)).start()
         });
-        let started = timeout(LIMIT, join_all(starting))
-            .await
-            .expect("they found a cluster");
+        let starting = timeout(LIMIT, join_all(starting));
+        let (started, ()) = tokio::join!(starting, create(addresses, document));
         let servers = started
+            .expect("they bootstrap a cluster")
             .into_iter()
             .map(|server| Some(server.expect("it starts")));
         let nodes = Self {
@@ -275,7 +271,7 @@ async fn rooms_are_told_what_concerns_them(nodes: &Nodes, start: Offset) {
 
 #[tokio::test]
 async fn every_node_streams_the_same_records_once_and_resumes_from_any_offset() {
-    let nodes = Nodes::start(&[]).await;
+    let nodes = Nodes::start("").await;
     let everything = FollowOptions::default();
     let mut follow = nodes.follow(0, &everything);
     let start = mark(&mut follow).await;
@@ -374,7 +370,7 @@ fn records(all: &[Followed]) -> impl Iterator<Item = &LifecycleRecord> {
 #[tokio::test]
 async fn the_event_stream_has_no_gaps_or_duplicates_while_nodes_restart() {
     // The window outlasts the lease. Otherwise a stopped node would be chosen to run the handlers.
-    let mut nodes = Nodes::start(&[("resume-window", "6s"), ("lease", "2s")]).await;
+    let mut nodes = Nodes::start("resume_window = '6s'\nlease = '2s'").await;
     let everything = FollowOptions::default();
     let mut follow = nodes.follow(0, &everything);
     let start = mark(&mut follow).await;
@@ -438,7 +434,7 @@ async fn the_event_stream_has_no_gaps_or_duplicates_while_nodes_restart() {
 
 #[tokio::test]
 async fn dropped_records_are_reported_as_a_gap_and_stream_consumers_are_limited() {
-    let nodes = Nodes::start(&[("lifecycle-records", "8")]).await;
+    let nodes = Nodes::start("lifecycle_records = 8").await;
     let everything = FollowOptions::default();
     let start = mark(&mut nodes.follow(0, &everything)).await;
     let ann = Person::join(nodes.server(0), "ann").await;

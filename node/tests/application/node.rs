@@ -1,7 +1,9 @@
 //! A single-node server with an application, and clients with self-declared identities.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use roomcast::internal::{Bundle, Operator};
 use roomcast::{Connect, ConnectNext, Namespace, ServeConfig, Server, ServerBuilder, from_fn};
 use roomcast_client::{Args, Client, Connected, Event, Inbox, Notice, SocketOptions};
 use serde_json::{Value, json};
@@ -10,6 +12,17 @@ use tokio::time::timeout;
 
 /// The timeout for every wait. It is far longer than any step takes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
+
+/// The secret of the clusters with several nodes.
+pub(crate) const SECRET: &str = "01234567012345670123456701234567";
+
+/// Creates a production cluster from its starting nodes, and applies its document.
+pub(crate) async fn create(seeds: Vec<String>, document: &str) {
+    let operator = Operator::new(seeds, Some(&SECRET.parse().expect("a secret")));
+    let bundle = Bundle::new(false, document, BTreeMap::new());
+    let applied = operator.apply(&bundle, true, true, LIMIT).await;
+    applied.expect("the document is in effect");
+}
 
 /// Makes the namespace trust the identity that each client declares.
 pub(crate) fn named(namespace: Namespace) -> Namespace {

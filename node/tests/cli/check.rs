@@ -8,7 +8,9 @@ use super::command_line::{roomcast, stderr};
 use super::serve::Node;
 
 /// The namespace `/` has the policy of README.md.
-const POLICY: &str = r#"
+const DOCUMENT: &str = r#"
+jwt_secret_file = "secret"
+jwt_audience = "app"
 ["/"]
 "lobby" = "join publish members history"
 "user:{sub}" = "joined history"
@@ -32,7 +34,7 @@ impl Production {
         let dir = tempfile::tempdir().unwrap();
         let secret = dir.path().join("secret");
         std::fs::write(&secret, "0123456789abcdef0123456789abcdef\n").unwrap();
-        std::fs::write(dir.path().join("policy"), POLICY).unwrap();
+        std::fs::write(dir.path().join("cluster.toml"), DOCUMENT).unwrap();
         let flags = [
             "token",
             "--sub=ada",
@@ -42,7 +44,7 @@ impl Production {
         ];
         std::fs::write(dir.path().join("token"), roomcast(&flags, &[]).stdout).unwrap();
         let line = "roomcast serve --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
-            --jwt-secret-file secret --jwt-audience app --policy-file policy";
+            --document cluster.toml --create";
         let node = Node::start(dir.path(), line);
         Self { node, dir }
     }

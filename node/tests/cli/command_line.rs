@@ -26,7 +26,7 @@ pub(super) fn stderr(output: &Output) -> String {
 #[test]
 fn an_invalid_configuration_is_rejected_with_all_its_errors() {
     let output = roomcast(
-        &["serve", "--lease", "soon"],
+        &["serve", "--drain-timeout", "soon"],
         &[("ROOMCAST_CLIENT_ADDR", "everywhere")],
     );
     let text = stderr(&output);
@@ -37,7 +37,7 @@ fn an_invalid_configuration_is_rejected_with_all_its_errors() {
     );
     for line in [
         "  node_id is missing; expected: --node-id 1,",
-        "  cluster.lease (flag --lease) `soon` is not a valid duration; expected:",
+        "  engine.drain_timeout (flag --drain-timeout) `soon` is not a valid duration; expected:",
         "  client_addr (variable ROOMCAST_CLIENT_ADDR) `everywhere` is not a valid listen address;",
     ] {
         assert!(text.contains(line), "{line} in\n{text}");

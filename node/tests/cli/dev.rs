@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use roomcast_testkit::wait::until_blocking;
 
 use super::command_line::{roomcast, stderr};
+use super::document::replace;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -28,7 +29,10 @@ struct Dev {
 
 impl Dev {
     fn start(data_dir: &Path, more: &[&str]) -> Self {
-        let port = free_base();
+        Self::start_at(data_dir, free_base(), more)
+    }
+
+    fn start_at(data_dir: &Path, port: u16, more: &[&str]) -> Self {
         let mut process = command(data_dir, port, more)
             .stdout(Stdio::piped())
             .spawn()
@@ -171,6 +175,63 @@ fn production_mode_prints_the_token_that_its_api_needs() {
     let token = format!("--token-file={}", file.display());
     let output = roomcast(&["status", &api, &token], &[]);
     assert!(output.status.success(), "{}", stderr(&output));
+}
+
+#[test]
+fn the_generated_files_serve_the_commands_and_survive_a_change_of_the_mode() {
+    let dir = tempfile::tempdir().unwrap();
+    let [config, document] = ["node.toml", "cluster.toml"].map(|it| dir.path().join(it));
+    let [config, document] = [&config, &document].map(|it| it.to_str().unwrap());
+    let port = free_base();
+    for (mode, version) in [("development", 1), ("production", 2), ("production", 2)] {
+        let mut dev = Dev::start_at(dir.path(), port, &["--mode", mode]);
+        dev.line("ready: open");
+        for (command, expected) in [
+            (
+                &["status", "--config", config][..],
+                "on all 3 nodes".to_owned(),
+            ),
+            (
+                &["apply", document],
+                format!("version {version} is unchanged"),
+            ),
+        ] {
+            let output = roomcast(command, &[]);
+            let text = String::from_utf8_lossy(&output.stdout);
+            assert!(text.contains(&expected), "{text}{}", stderr(&output));
+        }
+        let pid = Pid::from_raw(dev.process.id().try_into().unwrap());
+        kill(pid, Signal::SIGTERM).unwrap();
+        assert!(dev.process.wait().unwrap().success());
+    }
+}
+
+#[test]
+fn an_own_document_is_checked_first_and_applied_when_it_changes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, file) = (dir.path().join("data"), dir.path().join("own.toml"));
+    let flags = ["--nodes", "1", "--document", file.to_str().unwrap()];
+    replace(&file, "\nretention = 'soon'");
+    let output = command(&data, free_base(), &flags).output().unwrap();
+    assert_eq!(output.status.code(), Some(2));
+    assert!(stderr(&output).contains("line 2"), "{}", stderr(&output));
+
+    replace(&file, "retention_count = 500");
+    let dev = Dev::start(&data, &flags);
+    let api = format!("--api=127.0.0.1:{}", dev.port + 1_001);
+    let has = |value: &str| {
+        let status = roomcast(&["status", "--json", &api], &[]).stdout;
+        let status: serde_json::Value = serde_json::from_slice(&status).unwrap();
+        let expected = serde_json::json!({ "key": "retention-count", "value": value });
+        status["settings"].as_array().unwrap().contains(&expected)
+    };
+    dev.line("ready: open");
+    assert!(has("500") && !data.join("cluster.toml").exists());
+    replace(&file, "retention_count = 'few'");
+    dev.line("the document is not applied: ");
+    replace(&file, "retention_count = 50");
+    dev.line("of the document is in effect");
+    assert!(has("50"));
 }
 
 #[test]

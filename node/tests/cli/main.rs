@@ -6,5 +6,6 @@ mod check;
 mod command_line;
 mod data_dir;
 mod dev;
+mod document;
 mod serve;
 mod warnings;

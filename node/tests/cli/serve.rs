@@ -13,6 +13,10 @@ use roomcast_testkit::wait::until_blocking;
 use super::command_line::{command, roomcast, stderr};
 use super::dev::free_base;
 
+/// The flags of a node that is alone. [`Node`] replaces the port.
+pub(super) const SINGLE_NODE: &str =
+    "--node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000";
+
 /// A running node, killed when dropped.
 pub(super) struct Node {
     process: Child,
@@ -30,6 +34,16 @@ impl Node {
 
     /// Like [`Self::start`], with further environment variables.
     pub(super) fn start_with(dir: &Path, line: &str, variables: &[(&str, &str)]) -> Self {
+        let mut node = Self::spawn(dir, line, variables);
+        until_blocking("the node is ready", || {
+            assert!(node.process.try_wait().unwrap().is_none(), "{}", node.log());
+            node.serves("/readyz")
+        });
+        node
+    }
+
+    /// Like [`Self::start_with`], but does not wait.
+    pub(super) fn spawn(dir: &Path, line: &str, variables: &[(&str, &str)]) -> Self {
         let port = free_base();
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
         let line = line.replace("127.0.0.1:5000", &address(2));
@@ -43,15 +57,27 @@ impl Node {
             .stderr(File::create(&log).unwrap())
             .spawn()
             .unwrap();
-        let mut node = Self { process, port, log };
-        until_blocking("the node is ready", || {
-            assert!(node.process.try_wait().unwrap().is_none(), "{}", node.log());
-            node.serves("/readyz")
-        });
-        node
+        Self { process, port, log }
     }
 
-    fn serves(&self, path: &str) -> bool {
+    /// Runs a command against the API port, and returns its exit code and all its output.
+    pub(super) fn run(&self, line: &str) -> (i32, String) {
+        let line = format!("{line} --api 127.0.0.1:{}", self.port + 1);
+        let output = roomcast(&Vec::from_iter(line.split_whitespace()), &[]);
+        let text = String::from_utf8_lossy(&output.stdout).into_owned() + &stderr(&output);
+        (output.status.code().unwrap(), text)
+    }
+
+    pub(super) fn status(&self) -> serde_json::Value {
+        let (_, text) = self.run("status --json");
+        serde_json::from_str(&text).expect(&text)
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.process.id().try_into().unwrap()), signal).unwrap();
+    }
+
+    pub(super) fn serves(&self, path: &str) -> bool {
         let get = || {
             let mut stream = TcpStream::connect(("127.0.0.1", self.port))?;
             write!(stream, "GET {path} HTTP/1.0\r\n\r\n")?;
@@ -89,38 +115,6 @@ fn serve_without_settings_prints_a_command_that_starts_a_node() {
 
     let text = stderr(&roomcast(&["serve", "--node-id", "2"], &[]));
     assert!(!text.contains("roomcast dev"), "{text}");
-}
-
-#[test]
-fn a_file_in_another_directory_finds_its_files_at_start_and_on_sighup() {
-    let dir = tempfile::tempdir().unwrap();
-    let conf = dir.path().join("conf");
-    std::fs::create_dir(&conf).unwrap();
-    let text = "node_id = 1\ndata_dir = \"data\"\napi_token_file = \"tokens\"\n";
-    std::fs::write(conf.join("node.toml"), text).unwrap();
-    std::fs::write(conf.join("tokens"), "ops all 0123456789abcdef\n").unwrap();
-    let line = "roomcast serve --config conf/node.toml --initial-cluster 1=127.0.0.1:5000";
-    let node = Node::start(dir.path(), line);
-
-    assert!(dir.path().join("data/node.json").exists());
-    assert!(
-        node.log()
-            .contains("creating an empty data directory in the working directory")
-    );
-    let api = format!("127.0.0.1:{}", node.port + 1);
-    let anonymous = stderr(&roomcast(&["status", "--api", &api], &[]));
-    assert!(anonymous.contains("--token-file"), "{anonymous}");
-    let tokens = format!("--token-file={}", conf.join("tokens").display());
-    let status = roomcast(&["status", "--api", &api, &tokens], &[]);
-    let status = String::from_utf8_lossy(&status.stdout);
-    let notice = "NOTICE   configuration warning on node 1: data_dir is relative";
-    assert!(status.contains(notice), "{status}");
-    let pid = Pid::from_raw(node.process.id().try_into().unwrap());
-    kill(pid, Signal::SIGHUP).unwrap();
-    until_blocking("the configuration is reloaded", || {
-        node.log()
-            .contains("SIGHUP: configuration reloaded needs_restart=false")
-    });
 }
 
 #[test]

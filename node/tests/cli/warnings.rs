@@ -7,13 +7,7 @@ use roomcast_platform::tls::testing::{Authority, port_files};
 use roomcast_testkit::wait::until_blocking;
 
 use super::command_line::{roomcast, stderr};
-use super::serve::Node;
-
-const SINGLE_NODE: &str = "--node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000";
-/// The public key of RFC 8037, and a key that cannot verify tokens.
-const KEY_SET: &str = r#"{"keys": [
-    {"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"},
-    {"kty": "unknown"}]}"#;
+use super::serve::{Node, SINGLE_NODE};
 
 fn printed(line: &str, variables: &[(&str, &str)]) -> String {
     let output = roomcast(&Vec::from_iter(line.split_whitespace()), variables);
@@ -36,9 +30,8 @@ fn warnings_about_variables_and_files_are_shown_everywhere() {
     fs::set_permissions(&tls.own.key, Permissions::from_mode(0o644)).unwrap();
     let ca = fs::read_to_string(&tls.ca).unwrap();
     fs::write(&tls.ca, ca.replace("CERTIFICATE", "PKCS7") + &ca).unwrap();
-    let mut flags = format!("{SINGLE_NODE} --jwt-audience app");
+    let mut flags = format!("{SINGLE_NODE} --mode development");
     for (flag, path) in [
-        ("jwt-key-file", write("keys", KEY_SET)),
         ("api-tls-cert-file", tls.own.certificate),
         ("api-tls-key-file", tls.own.key.clone()),
         ("outgoing-ca-file", tls.ca),
@@ -56,7 +49,6 @@ fn warnings_about_variables_and_files_are_shown_everywhere() {
     for text in [checked, node.log(), printed(&line, &[])] {
         for warning in [
             "ROOMCAST_COLOUR is an unknown variable, and is ignored",
-            "jwt_key_file key 2 is skipped",
             "api_tls_key_file is readable by all users",
             "outgoing_ca_file has the block PKCS7 in line 1",
         ] {
@@ -75,7 +67,7 @@ fn a_shortened_list_of_warnings_says_how_many_it_omits() {
     let dir = tempfile::tempdir().unwrap();
     let names = Vec::from_iter((0..30).map(|number| format!("ROOMCAST_COLOUR_{number}")));
     let variables = Vec::from_iter(names.iter().map(|name| (name.as_str(), "red")));
-    let line = format!("roomcast serve {SINGLE_NODE}");
+    let line = format!("roomcast serve --mode development {SINGLE_NODE}");
     let node = Node::start_with(dir.path(), &line, &variables);
     for text in [node.log(), status(&node)] {
         assert_eq!(text.matches("unknown variable").count(), 20, "{text}");
@@ -104,8 +96,8 @@ fn a_failed_command_names_the_unknown_variable_that_may_be_its_cause() {
 fn a_misspelled_variable_is_an_error() {
     let line = format!("config check {SINGLE_NODE}");
     let arguments = Vec::from_iter(line.split_whitespace());
-    let output = roomcast(&arguments, &[("ROOMCAST_RETENSION", "1h")]);
+    let output = roomcast(&arguments, &[("ROOMCAST_DRAIN_TIMOUT", "1s")]);
     let text = stderr(&output);
     assert!(!output.status.success(), "{text}");
-    assert!(text.contains("expected: ROOMCAST_RETENTION"), "{text}");
+    assert!(text.contains("expected: ROOMCAST_DRAIN_TIMEOUT"), "{text}");
 }

@@ -10,9 +10,9 @@ use tokio::sync::Notify;
 
 use super::error::AdminError;
 use crate::api::messages::BackendReport;
-use crate::auth::tokens::TokenVerifier;
 use crate::client_port::Readiness;
 use crate::config::ServeConfig;
+use crate::document::Documents;
 
 /// The node as the API port sees it. It also responds before the node has joined its cluster.
 pub(crate) struct NodeHandle {
@@ -21,15 +21,18 @@ pub(crate) struct NodeHandle {
     pub(super) cluster: Late<Arc<Cluster>>,
     /// Lists the cluster's backends.
     pub(super) backends: Box<dyn Fn() -> Vec<BackendReport> + Send + Sync>,
+    pub(super) documents: Arc<Documents>,
     pub(super) drain: Notify,
     waits: Waits,
-    tokens: Option<Arc<TokenVerifier>>,
+    /// Fails while the node cannot verify the tokens of its clients.
+    clients_ready: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
 }
 
 impl NodeHandle {
     pub(crate) fn new(
         config: &ServeConfig,
-        tokens: Option<Arc<TokenVerifier>>,
+        documents: Arc<Documents>,
+        clients_ready: impl Fn() -> Result<(), String> + Send + Sync + 'static,
         backends: impl Fn() -> Vec<BackendReport> + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -39,7 +42,8 @@ impl NodeHandle {
             backends: Box::new(backends),
             drain: Notify::new(),
             waits: Waits::default(),
-            tokens,
+            documents,
+            clients_ready: Box::new(clients_ready),
         }
     }
 
@@ -80,6 +84,7 @@ impl Readiness for NodeHandle {
             let other = other.map(|other| format!("; {other}"));
             reason + &missing.chain(other).collect::<String>()
         })?;
-        self.tokens.as_ref().map_or(Ok(()), |tokens| tokens.ready())
+        self.documents.ready()?;
+        (self.clients_ready)()
     }
 }

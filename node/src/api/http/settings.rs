@@ -3,7 +3,6 @@
 //! Both need the whole, current state. A gateway, or a member that has lost its lease because
 //! its disk is full, passes the request to another member.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Json;
@@ -25,7 +24,9 @@ use serde_json::{Value, json};
 use super::admin::NoArguments;
 use super::error::{AdminError, HttpError};
 use super::parameters::{Parameters, RawQuery};
+use crate::config::SettingDigests;
 use crate::diagnostics::Diagnostics;
+use crate::document::PendingLimit;
 
 /// The path of the preview. It takes a [`PreviewSettings`], and returns a [`SettingsPreview`].
 pub(crate) const PREVIEW_SETTINGS_PATH: &str = "/v1/preview-settings";
@@ -33,7 +34,7 @@ pub(crate) const PREVIEW_SETTINGS_PATH: &str = "/v1/preview-settings";
 pub(crate) const CONFIRM_SETTINGS_PATH: &str = "/v1/confirm-settings";
 
 /// A proposed change of the cluster settings.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PreviewSettings {
@@ -42,11 +43,6 @@ pub(crate) struct PreviewSettings {
 }
 
 impl PreviewSettings {
-    pub(crate) fn new(settings: &Settings) -> Self {
-        let settings = STANDARD.encode(settings.encode_to_vec());
-        Self { settings }
-    }
-
     fn decode(&self) -> Result<Settings, AdminError> {
         let bytes = STANDARD.decode(&self.settings).ok();
         let settings = bytes.and_then(|bytes| Settings::decode(bytes.as_slice()).ok());
@@ -72,10 +68,8 @@ pub(crate) struct SettingsPreview {
     /// The cluster settings in effect.
     #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::Setting>"))]
     pub(crate) settings: Vec<SettingInForce>,
-    /// The keys of the cluster settings that the responding node's configuration sets.
-    pub(crate) given: Vec<String>,
-    /// The digests of the responding node's access settings, by name.
-    pub(crate) access: BTreeMap<String, String>,
+    /// The local settings with which the responding node started.
+    pub(crate) local: SettingDigests,
     /// The responding node's ID.
     pub(crate) node_id: u64,
     /// Whether the responding node is a gateway.
@@ -102,11 +96,14 @@ impl SettingsPreview {
     }
 }
 
-/// The result of ending the grace periods.
+/// The result of confirming the pending limits and ending the grace periods.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub(crate) struct SettingsConfirmed {
     pub(crate) ok: bool,
+    /// The lowered limits that have taken effect.
+    #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::LoweredLimit>"))]
+    pub(crate) limits: Vec<PendingLimit>,
     /// The number of grace periods that were ended, in the group that had the most.
     pub(crate) periods: u64,
     /// The number of hidden events that are deleted permanently.
@@ -139,12 +136,10 @@ async fn preview_settings(
         Err(reason) => delegate(cluster, PREVIEW_SETTINGS_PATH, json!(request), reason).await?,
     };
     let levels = cluster.groups().iter().map(|it| it.feature_level());
-    let given = cluster.given_settings().into_iter();
     Ok(Json(SettingsPreview {
         ok: true,
         settings: cluster.settings_in_force(),
-        given: given.map(str::to_owned).collect(),
-        access: diagnostics.access_settings(),
+        local: diagnostics.setting_digests(),
         node_id: cluster.consensus().node_id(),
         gateway: cluster.consensus().is_gateway(),
         groups: cluster.groups().len() as u32,
@@ -161,21 +156,41 @@ async fn confirm_settings(
 ) -> Result<Json<SettingsConfirmed>, HttpError> {
     let (own, Json(NoArguments {})) = (is_own(raw_query)?, body?);
     let cluster = diagnostics.cluster().map_err(AdminError::Unavailable)?;
-    Ok(Json(match cluster.confirm_settings().await {
+    let documents = diagnostics.documents().map_err(AdminError::Unavailable)?;
+    let (limits, ended) = match documents.confirm().await {
+        Ok(limits) => (limits, cluster.confirm_settings().await),
+        Err(error) => (Vec::new(), Err(error)),
+    };
+    for PendingLimit { key, wanted, .. } in &limits {
+        tracing::info!(key, wanted, "an operator has confirmed a lowered limit");
+    }
+    let rest = match ended {
         Ok(ended) => {
             let (periods, events) = (ended.periods as u64, ended.hidden_events);
             tracing::info!(periods, events, "an operator has ended the grace periods");
-            SettingsConfirmed {
+            Ok(SettingsConfirmed {
                 ok: true,
+                limits: Vec::new(),
                 periods,
                 events,
-            }
+            })
         }
         Err(CommandError::Unavailable(reason)) if !own => {
-            delegate(cluster, CONFIRM_SETTINGS_PATH, json!({}), reason).await?
+            delegate(cluster, CONFIRM_SETTINGS_PATH, json!({}), reason).await
         }
-        Err(error) => return Err(error.into()),
-    }))
+        Err(error) => Err(error.into()),
+    };
+    match rest {
+        Ok(mut confirmed) => {
+            confirmed.limits.extend(limits);
+            Ok(Json(confirmed))
+        }
+        // Any other status would promise that nothing was applied.
+        Err(_) if !limits.is_empty() => Err(HttpError::unknown_outcome(
+            "the lowered limits are in effect, but the grace periods may still run".to_owned(),
+        )),
+        Err(error) => Err(error),
+    }
 }
 
 /// Whether this node must not pass the request on. That prevents loops.
@@ -234,7 +249,10 @@ mod tests {
             room_retentions: Some(RoomRetentions::default()),
             ..Settings::default()
         };
-        assert_eq!(PreviewSettings::new(&settings).decode(), Ok(settings));
+        let request = PreviewSettings {
+            settings: STANDARD.encode(settings.encode_to_vec()),
+        };
+        assert_eq!(request.decode(), Ok(settings));
         for text in ["retention=1h", "ugE="] {
             let request = PreviewSettings {
                 settings: text.to_owned(),

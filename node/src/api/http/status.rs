@@ -24,6 +24,7 @@ use super::parameters::{Parameters, RawQuery};
 use crate::api::messages::BackendReport;
 use crate::client_port::Readiness;
 use crate::diagnostics::{Diagnostics, Problems};
+use crate::document::DocumentStatus;
 use crate::spelling;
 
 /// The state of these routes.
@@ -65,6 +66,11 @@ pub(super) struct StatusResponse {
     /// The highest feature level of any group, or null before this node has joined. A version with
     /// a lower level cannot run in this cluster.
     feature_level: Option<u32>,
+    /// The keys that have changed in this node's configuration file, and that take effect at its
+    /// next start. Absent over gRPC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
+    awaiting_restart: Option<Vec<String>>,
 }
 
 /// The optional parts of a status request.
@@ -132,6 +138,7 @@ async fn status_response(
     StatusResponse {
         node,
         namespace,
+        awaiting_restart: diagnostics.map(Diagnostics::awaiting_restart),
         feature_level: diagnostics.and_then(|diagnostics| {
             let groups = diagnostics.cluster().ok()?.groups().iter();
             groups.map(|group| group.feature_level()).max()
@@ -186,6 +193,7 @@ impl StatusSource for NodeHandle {
             groups,
             backends: (self.backends)(),
             settings: cluster.map_or(Vec::new(), |cluster| cluster.settings_in_force()),
+            document: cluster.map(|_| self.documents.status()),
         }
     }
 
@@ -258,6 +266,7 @@ fn group_report(cluster: &Cluster, id: GroupId) -> GroupReport {
         away: away as u64,
         hash,
         hash_at,
+        document_version: group.with_state(|it| it.document().version),
     }
 }
 
@@ -288,6 +297,9 @@ pub struct NodeReport {
     /// The cluster settings in effect. Empty before this node has joined.
     #[cfg_attr(test, schemars(with = "Vec<super::tests::schemas::Setting>"))]
     pub settings: Vec<SettingInForce>,
+    /// The state of the document on this node, or `None` before this node has joined.
+    #[cfg_attr(test, schemars(with = "Option<super::tests::schemas::DocumentState>"))]
+    pub document: Option<DocumentStatus>,
 }
 
 /// A cluster member, as seen by the reporting node.
@@ -352,6 +364,9 @@ pub struct GroupReport {
     pub hash: String,
     /// The applied index at which hash was computed.
     pub hash_at: Option<u64>,
+    /// The version of the document whose settings this group has.
+    #[serde(default)]
+    pub document_version: u64,
 }
 
 /// The group of a namespace, as returned by `GET /v1/status?namespace=/chat`.

@@ -1,12 +1,12 @@
 //! `roomcast config`: checks a configuration before it is used, and confirms a change afterwards.
 //!
-//! - `changes`: what a configuration would change in a running cluster.
 //! - `conflicts`: node settings that do not fit the running node.
 //! - `memory`: whether the running cluster's state fits the memory limit.
 
-mod changes;
 mod conflicts;
 mod memory;
+
+use std::path::Path;
 
 use roomcast_platform::logging::{start_log, with_causes};
 use serde_json::json;
@@ -14,10 +14,13 @@ use serde_json::json;
 use super::api_client::ApiClient;
 use super::settings::{SOURCES_HELP, SettingFlags};
 use super::{Failure, print, serve};
-use crate::api::http::settings::{CONFIRM_SETTINGS_PATH, SettingsConfirmed};
+use crate::api::http::settings::{
+    CONFIRM_SETTINGS_PATH, PREVIEW_SETTINGS_PATH, PreviewSettings, SettingsConfirmed,
+    SettingsPreview,
+};
 use crate::app::logging::warn_about_unknown_variables;
 use crate::app::preflight::Preflight;
-use crate::config::{ApiTokens, KeyFiles, ServeConfig};
+use crate::config::{KeyFiles, ServeConfig};
 use crate::spelling::parse_switch;
 
 /// The reasons why a node would not work although each setting is valid.
@@ -25,7 +28,7 @@ use crate::spelling::parse_switch;
 #[error("a node with this configuration would not work\n  {0}")]
 pub(super) struct Unusable(String);
 
-/// Check a configuration, or confirm a change of the retention
+/// Check a node's configuration, or confirm a change that deletes events
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(subcommand)]
@@ -38,7 +41,7 @@ enum Command {
     Confirm(ConfirmArgs),
 }
 
-/// Validate a node's settings, policy, keys and certificates without starting the node
+/// Validate a node's settings and the files that they name, without starting the node
 #[derive(Debug, clap::Args)]
 #[command(args = serve::flags(), after_help = SOURCES_HELP)]
 struct CheckArgs {
@@ -56,19 +59,19 @@ struct CheckArgs {
     #[arg(
         long,
         value_name = "HOST:PORT",
-        help = "Also print what would change if the running node with this API port used the \
-            configuration. Use https://HOST:PORT if the port has TLS"
+        help = "Also name the settings that differ from those of the running node with this API \
+            port. Use https://HOST:PORT if the port has TLS"
     )]
     api: Option<String>,
     /// PEM file with the CA of the API port's certificate [default: the system's trusted CAs]
     #[arg(long, value_name = "FILE", requires = "api")]
     ca_file: Option<String>,
-    /// File with an API token for --api [default: the configuration's --api-token-file]
+    /// File with an API token for --api [default: the operator token of the secret]
     #[arg(long, value_name = "FILE", requires = "api")]
     token_file: Option<String>,
 }
 
-/// End the grace periods of retention changes, and permanently delete the events that they hide
+/// Put lowered limits into effect and end all grace periods. This permanently deletes events
 #[derive(Debug, clap::Args)]
 struct ConfirmArgs {
     #[command(flatten)]
@@ -98,7 +101,6 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
         let texts: Vec<_> = errors.iter().map(|error| with_causes(error)).collect();
         Unusable(texts.join("\n  "))
     })?;
-    let policy = loaded.policy();
     for warning in [config.warnings(), KeyFiles::of(&config).warnings()].concat() {
         print(&format!("WARNING  {warning}"))?;
     }
@@ -110,20 +112,43 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
     let Some(api) = args.api.clone() else {
         return Ok(());
     };
-    let own_tokens = config.api.tokens.as_ref().and_then(ApiTokens::file);
-    let token_file = args.token_file.as_deref().or(own_tokens).map(str::to_owned);
-    let client = ApiClient::new(api, args.ca_file.clone(), token_file);
-    let text = changes::describe(&client, &config, &policy).await?;
-    Ok(print(&text)?)
+    let client = ApiClient::new(api, args.ca_file.clone(), args.token_file.clone());
+    let client = client.with_config(config.source_file().map(Path::to_owned));
+    Ok(print(&compare(&client, &config).await?)?)
+}
+
+/// Describes what would change if the running node restarted with this configuration.
+async fn compare(client: &ApiClient, config: &ServeConfig) -> Result<String, Failure> {
+    let no_change = json!(PreviewSettings::default());
+    let response = client.post(PREVIEW_SETTINGS_PATH, &no_change).await?;
+    let running: SettingsPreview = client.decode(response)?;
+    let (node, own) = (running.node_id, config.digests());
+    let mut lines = vec![match own.differing_from(&running.local).join(", ") {
+        keys if keys.is_empty() => format!("node {node} runs with these settings"),
+        keys => format!("these settings differ on node {node}, and need a restart: {keys}"),
+    }];
+    let conflicts = conflicts::find(config, &running);
+    lines.extend(conflicts.iter().map(|text| format!("WARNING  {text}")));
+    Ok(lines.join("\n"))
 }
 
 async fn confirm(client: &ApiClient) -> Result<String, Failure> {
     let response = client.post(CONFIRM_SETTINGS_PATH, &json!({})).await?;
     let SettingsConfirmed {
-        periods, events, ..
+        limits,
+        periods,
+        events,
+        ..
     } = client.decode(response)?;
-    Ok(match periods {
+    let lowered = limits.iter();
+    let lowered = lowered.map(|it| format!("{} is now {}, not {}", it.key, it.wanted, it.value));
+    let mut lines = Vec::from_iter(lowered);
+    if limits.is_empty() {
+        lines.push("no lowered limit is pending".to_owned());
+    }
+    lines.push(match periods {
         0 => "no grace period is running".to_owned(),
         _ => format!("grace periods ended: {periods}; events deleted permanently: {events}"),
-    })
+    });
+    Ok(lines.join("\n"))
 }

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use roomcast_platform::edge;
 use roomcast_platform::process::EndSignals;
 use roomcast_platform::request::{self, ApiRequest};
+use roomcast_platform::tls::ClusterSecret;
 use roomcast_types::ids::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -18,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::balancer::{Backend, Balancer};
+use super::document::{self, WatcherState};
 use super::files::Files;
 use super::login;
 use super::plan::{NodePlan, Plan, url};
@@ -71,21 +73,16 @@ pub(crate) enum DevError {
     AllDown,
 }
 
-/// Runs a development cluster until SIGINT or SIGTERM.
-pub(crate) async fn run_cluster(config: DevSettings) -> Result<(), DevError> {
+/// Runs a prepared development cluster until SIGINT or SIGTERM.
+pub(super) async fn run_cluster(
+    config: DevSettings,
+    plan: Plan,
+    secret: ClusterSecret,
+) -> Result<(), DevError> {
     let system = |what| move |source| DevError::System { what, source };
     let program =
         std::env::current_exe().map_err(system("cannot determine the path of this executable"))?;
     let mut signals = EndSignals::take().map_err(system("cannot install the signal handlers"))?;
-    // Without this check, a foreign address would be reported as a port that is in use.
-    std::net::TcpListener::bind((config.bind, 0))
-        .map_err(system("--bind is not an IP address of this machine"))?;
-    let plan = Plan::new(&config);
-    let taken = plan.taken_ports();
-    if !taken.is_empty() {
-        return Err(DevError::PortsTaken(taken));
-    }
-    prepare(&plan, &config)?;
     let listener = edge::TcpListener::bind(plan.balancer).await;
     let listener = listener.map_err(system("cannot open the load balancer's port"))?;
 
@@ -101,6 +98,8 @@ pub(crate) async fn run_cluster(config: DevSettings) -> Result<(), DevError> {
     let balancer = Balancer::new(Arc::clone(&backends));
     let logins = logins(&plan, &config, &stop).await?;
     let mut console = Console::new(&plan, &config, program);
+    let watcher = document::watcher(&config, &plan, &secret);
+    let state = watcher.state();
 
     let reporting = async {
         while let Some((id, event)) = received.recv().await {
@@ -110,8 +109,9 @@ pub(crate) async fn run_cluster(config: DevSettings) -> Result<(), DevError> {
     let work = async {
         let balancing = balancer.run(listener, stop.graceful.clone());
         let supervising = wait_for_nodes(supervisors, &config, &stop);
-        let probing = probe(&backends, &plan, &stop);
-        tokio::join!(supervising, balancing, probing, reporting, logins).0
+        let probing = probe(&backends, &plan, state, &stop);
+        let applying = stop.graceful.run_until_cancelled(document::follow(watcher));
+        tokio::join!(supervising, balancing, probing, applying, reporting, logins).0
     };
     tokio::select! {
         outcome = work => outcome,
@@ -199,8 +199,18 @@ async fn end(signals: &mut EndSignals, stop: &Stop) -> Infallible {
     std::future::pending().await
 }
 
-/// Creates the data directory and rotates the logs of the previous run.
-fn prepare(plan: &Plan, config: &DevSettings) -> Result<(), DevError> {
+/// Checks the ports, writes the data directory's files and rotates the logs of the previous run.
+pub(super) fn prepare(config: &DevSettings) -> Result<(Plan, ClusterSecret), DevError> {
+    // Without this check, a foreign address would be reported as a port that is in use.
+    std::net::TcpListener::bind((config.bind, 0)).map_err(|source| DevError::System {
+        what: "--bind is not an IP address of this machine",
+        source,
+    })?;
+    let plan = Plan::new(config);
+    let taken = plan.taken_ports();
+    if !taken.is_empty() {
+        return Err(DevError::PortsTaken(taken));
+    }
     let data_dir = &config.data_dir;
     let unusable = |source| DevError::DataDir {
         data_dir: data_dir.clone(),
@@ -212,17 +222,21 @@ fn prepare(plan: &Plan, config: &DevSettings) -> Result<(), DevError> {
             count,
         });
     }
+    let files = Files::in_dir(data_dir);
+    let secret = files.write_node(&plan.node_settings(config.mode));
+    let secret = secret.map_err(unusable)?;
     if plan.login.is_some() {
-        Files::in_dir(data_dir).make().map_err(unusable)?;
+        files.make_credentials().map_err(unusable)?;
     }
+    document::generate(config, &plan).map_err(unusable)?;
     for node in plan.nodes.iter().filter(|node| node.log.exists()) {
         std::fs::rename(&node.log, node.log.with_extension("log.old")).map_err(unusable)?;
     }
-    Ok(())
+    Ok((plan, secret))
 }
 
 /// Probes the nodes' readiness for the load balancer, and reports changes to the user.
-async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
+async fn probe(backends: &[Backend], plan: &Plan, document: WatcherState, stop: &Stop) {
     let mut ticks = tokio::time::interval(PROBE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut all_ready = false;
@@ -245,7 +259,8 @@ async fn probe(backends: &[Backend], plan: &Plan, stop: &Stop) {
                 ));
             }
         }
-        if !all_ready && backends.iter().all(Backend::is_ready) {
+        // Restarted nodes are ready with the previous run's document.
+        if !all_ready && backends.iter().all(Backend::is_ready) && document.borrow().is_ok() {
             all_ready = true;
             let page = url(plan.login.unwrap_or(plan.balancer));
             print_line(&format!("ready: open {page}"));
@@ -341,18 +356,7 @@ impl<'a> Console<'a> {
             "  balancer  {}  ({what}round robin, no sticky sessions)",
             url(*balancer)
         ));
-        if let Some(login) = login {
-            let Files { secret, policy, .. } = Files::in_dir(&self.config.data_dir);
-            print_line(&format!(
-                "  page      {}  (issues a token for any user name)",
-                url(*login)
-            ));
-            print_line(&format!("  secret    {}", secret.display()));
-            print_line(&format!(
-                "  policy    {}  (reloaded when it changes)",
-                policy.display()
-            ));
-        }
+        self.print_files();
         for node in nodes {
             let NodePlan {
                 id,
@@ -387,15 +391,33 @@ impl<'a> Console<'a> {
         ));
     }
 
-    /// Prints the generated token. The tokens of the user's own file stay secret.
+    fn print_files(&self) {
+        let Files { node, secret, .. } = Files::in_dir(&self.config.data_dir);
+        if let Some(login) = self.plan.login {
+            print_line(&format!(
+                "  page      {}  (issues a token for any user name)",
+                url(login)
+            ));
+            print_line(&format!("  secret    {}", secret.display()));
+        }
+        print_line(&format!(
+            "  document  {}  (applied when it changes)",
+            document::path(self.config).display()
+        ));
+        print_line(&format!(
+            "  commands  roomcast status --config {}",
+            node.display()
+        ));
+    }
+
+    /// Prints the generated token. The tokens of the user's own document stay secret.
     fn print_api_token(&self) {
-        let mut passed = self.config.passed.iter();
-        if passed.any(|(flag, _)| *flag == "api-token-file") {
+        if self.config.document.is_some() {
             return;
         }
         let file = Files::in_dir(&self.config.data_dir).api_tokens;
         let file = file.display().to_string();
-        // The nodes report an invalid file.
+        // The check of the document reports an invalid file.
         if let Ok(token) = ApiTokens::read_for_caller(&file, Scope::Operate) {
             print_line(&format!(
                 "  token     {token}  (for the console; commands take --token-file {file})"
@@ -427,7 +449,7 @@ impl<'a> Console<'a> {
 }
 
 /// Prints a line. A closed standard output does not stop the cluster.
-fn print_line(line: &str) {
+pub(super) fn print_line(line: &str) {
     if let Err(error) = writeln!(io::stdout().lock(), "{line}") {
         tracing::debug!(%error, line, "standard output is closed");
     }

@@ -4,7 +4,8 @@
 //! - `plan`: the ports, directories and command lines of the nodes.
 //! - `supervisor`: starts, restarts and stops one node.
 //! - `balancer`: the load balancer.
-//! - `files`: the secret, the policy file and the API token for production mode.
+//! - `files`: the node configuration, the document and the credentials in the data directory.
+//! - `document`: generates the document, and applies it when it changes.
 //! - `login`: the mock login server for production mode.
 //!
 //! Each node is a child process, so that the user can kill it. A child exits when its pipe from
@@ -15,19 +16,21 @@
 
 mod balancer;
 mod cluster;
+mod document;
 mod files;
 mod login;
 mod plan;
 mod supervisor;
 
 use clap::{Arg, ArgAction};
-pub(crate) use cluster::run_cluster;
 use roomcast_platform::logging::start_log;
 use roomcast_platform::process;
 
 use super::settings::{self, NO_RESTART, SOURCES_HELP, SettingFlags};
 use super::{Failure, run_service};
-use crate::config::{DEV_DATA_DIR, DevSettings, FILE_KEY, KEYS, Key, Section, Warning, is_passed};
+use crate::config::{
+    Bundle, DEV_DATA_DIR, DevSettings, Document, FILE_KEY, KEYS, Key, Section, Warning, is_passed,
+};
 
 /// Run a development cluster and a load balancer on this machine
 #[derive(Debug, clap::Args)]
@@ -49,7 +52,12 @@ fn flags() -> Vec<Arg> {
             tokens, which the demo page gets from a mock login server",
         ..Key::known("mode").clone()
     };
-    let own = [&data_dir, &mode];
+    let document = Key {
+        help: "Document to apply at the start and whenever it changes [default: a generated \
+            cluster.toml in the data directory]",
+        ..Key::known("document").clone()
+    };
+    let own = [&data_dir, &mode, &document];
     let shared = KEYS
         .iter()
         .filter(|key| key.section == Section::Dev || is_passed(key.flag));
@@ -75,5 +83,7 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     // This is for the load balancer. Each node raises its own limit.
     let open_files_max = process::raise_open_files();
     tracing::debug!(open_files_max, "raised the open-file limit");
-    run_service(None, run_cluster(config))
+    let (plan, secret) = cluster::prepare(&config)?;
+    Document::check(&Bundle::read(&document::path(&config), config.mode)?)?;
+    run_service(None, cluster::run_cluster(config, plan, secret))
 }

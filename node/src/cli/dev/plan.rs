@@ -8,14 +8,11 @@ use std::path::{Path, PathBuf};
 use roomcast_platform::files::private;
 use roomcast_types::ids::NodeId;
 
-use super::files::{CLUSTER_SECRET_FILE, Files, make_cluster_secret};
-use super::login::AUDIENCE;
+use super::files::{Files, mode_name};
 use crate::config::{DevSettings, Mode};
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";
-/// The default retention in production mode, so that the chat page can scroll back.
-const CHAT_RETENTION: &str = "1d";
 /// The offset of the login server's port from the load balancer's.
 const LOGIN_PORT: u16 = 10;
 /// The file in the data directory that records the number of nodes at bootstrap.
@@ -64,13 +61,7 @@ impl Plan {
     pub(crate) fn new(config: &DevSettings) -> Self {
         let at = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let bound = |port: u16| SocketAddr::new(config.bind, port);
-        let ids = 1..=config.node_count;
-        let cluster: Vec<_> = ids
-            .clone()
-            .map(|id| format!("{id}={}", at(config.port + 2_000 + id)))
-            .collect();
-        let cluster = cluster.join(",");
-        let nodes = ids.map(|id| {
+        let nodes = (1..=config.node_count).map(|id| {
             let mut node = NodePlan {
                 id: NodeId::from(id),
                 client: at(config.port + id),
@@ -79,7 +70,7 @@ impl Plan {
                 log: config.data_dir.join(format!("node-{id}.log")),
                 arguments: Vec::new(),
             };
-            node.arguments = arguments(config, &node, &cluster);
+            node.arguments = arguments(config, &node);
             node
         });
         Self {
@@ -87,6 +78,27 @@ impl Plan {
             login: (config.mode == Mode::Production).then(|| bound(config.port + LOGIN_PORT)),
             nodes: nodes.collect(),
         }
+    }
+
+    /// The lines of `node.toml`. They describe node 1, so that commands can call that node.
+    pub(super) fn node_settings(&self, mode: Mode) -> String {
+        let NodePlan {
+            id,
+            client,
+            api,
+            peer,
+            ..
+        } = &self.nodes[0];
+        let members = self.nodes.iter();
+        let members = Vec::from_iter(members.map(|it| format!("{}={}", it.id, it.peer)));
+        format!(
+            "mode = \"{}\"\ninitial_cluster = \"{}\"\n\n\
+             # Flags replace these lines on the other nodes.\n\
+             node_id = {id}\ndata_dir = \"node-{id}\"\nclient_addr = \"{client}\"\n\
+             api_addr = \"{api}\"\npeer_addr = \"{peer}\"\n",
+            mode_name(mode),
+            members.join(",")
+        )
     }
 
     /// Whether other machines can connect to the load balancer.
@@ -121,7 +133,6 @@ impl Plan {
     pub(crate) fn claim(&self, data_dir: &Path) -> io::Result<Result<(), String>> {
         private::create_dir_all(data_dir)?;
         private::close_dir(data_dir, |name| name.starts_with("node"))?;
-        make_cluster_secret(data_dir)?;
         let path = data_dir.join(COUNT_FILE);
         let own = self.nodes.len().to_string();
         match std::fs::read_to_string(&path) {
@@ -146,49 +157,19 @@ pub(super) fn url(address: SocketAddr) -> String {
     format!("http://{}/", SocketAddr::new(ip, address.port()))
 }
 
-/// The origins of the login server's page. On any address other than 127.0.0.1, browsers may use
-/// any host name. Allowing all origins grants nothing, because any caller can get a token.
-fn page_origins(bind: IpAddr, port: u16) -> String {
-    match bind == Ipv4Addr::LOCALHOST {
-        true => format!("http://127.0.0.1:{port},http://localhost:{port}"),
-        false => "*".to_owned(),
-    }
-}
-
-fn arguments(config: &DevSettings, node: &NodePlan, cluster: &str) -> Vec<String> {
+fn arguments(config: &DevSettings, node: &NodePlan) -> Vec<String> {
     let data_dir = config.data_dir.join(format!("node-{}", node.id));
-    let secret = config.data_dir.join(CLUSTER_SECRET_FILE);
+    let file = Files::in_dir(&config.data_dir).node;
     let is_passed = |flag| config.passed.iter().any(|(passed, _)| *passed == flag);
-    let mode = match config.mode {
-        Mode::Production => "production",
-        Mode::Development => "development",
-    };
     let mut flags = vec![
-        ("mode", mode.to_owned()),
+        ("mode", mode_name(config.mode).to_owned()),
         ("node-id", node.id.to_string()),
         ("data-dir", data_dir.display().to_string()),
         ("client-addr", node.client.to_string()),
         ("api-addr", node.api.to_string()),
         ("peer-addr", node.peer.to_string()),
-        ("initial-cluster", cluster.to_owned()),
-        ("config", secret.display().to_string()),
+        ("config", file.display().to_string()),
     ];
-    if config.mode == Mode::Production {
-        let files = Files::in_dir(&config.data_dir);
-        let origins = page_origins(config.bind, config.port + LOGIN_PORT);
-        flags.push(("jwt-secret-file", files.secret.display().to_string()));
-        flags.push(("policy-file", files.policy.display().to_string()));
-        flags.push(("jwt-audience", AUDIENCE.to_owned()));
-        if !is_passed("api-token-file") {
-            flags.push(("api-token-file", files.api_tokens.display().to_string()));
-        }
-        if !is_passed("cors-origins") {
-            flags.push(("cors-origins", origins));
-        }
-        if !is_passed("retention") {
-            flags.push(("retention", CHAT_RETENTION.to_owned()));
-        }
-    }
     if !is_passed("drain-timeout") {
         flags.push(("drain-timeout", DRAIN_TIMEOUT.to_owned()));
     }
@@ -223,8 +204,9 @@ mod tests {
             data_dir: "it's data".into(),
             client_bundle_dir: None,
             mode: Mode::Development,
+            document: None,
             restart: None,
-            passed: vec![("retention", "3m".to_owned())],
+            passed: vec![("groups", "2".to_owned())],
             warnings: Vec::new(),
         }
     }
@@ -242,9 +224,10 @@ mod tests {
             node.command_line(Path::new("/bin/roomcast")),
             "/bin/roomcast serve --mode development --node-id 2 --data-dir 'it'\\''s data/node-2' \
              --client-addr 127.0.0.1:3002 --api-addr 127.0.0.1:4002 --peer-addr 127.0.0.1:5002 \
-             --initial-cluster 1=127.0.0.1:5001,2=127.0.0.1:5002 \
-             --config 'it'\\''s data/secret.toml' --drain-timeout 5s --retention 3m"
+             --config 'it'\\''s data/node.toml' --drain-timeout 5s --groups 2"
         );
+        let settings = plan.node_settings(Mode::Development);
+        assert!(settings.contains("initial_cluster = \"1=127.0.0.1:5001,2=127.0.0.1:5002\""));
     }
 
     #[test]
@@ -259,35 +242,10 @@ mod tests {
         assert_eq!(plan.login.unwrap().to_string(), "0.0.0.0:3010");
         let line = plan.nodes[0].command_line(Path::new("roomcast"));
         assert!(!line.contains("0.0.0.0"), "{line}");
-        assert!(line.contains("--cors-origins '*'"), "{line}");
         assert!(plan.is_exposed());
 
         production.bind = LOCAL;
-        let plan = Plan::new(&production);
-        let line = plan.nodes[0].command_line(Path::new("roomcast"));
-        assert!(line.contains("--cors-origins http://127.0.0.1:3010,http://localhost:3010 "));
-        assert!(!plan.is_exposed());
-    }
-
-    #[test]
-    fn production_mode_retains_a_day_unless_a_retention_is_given() {
-        let line = |config: &DevSettings| Plan::new(config).nodes[0].arguments.join(" ");
-        let mut production = config(1, 3000);
-        production.mode = Mode::Production;
-        assert!(!line(&production).contains("1d"));
-        production.passed.clear();
-        assert!(line(&production).contains("--retention 1d"));
-    }
-
-    #[test]
-    fn production_nodes_have_an_audience_and_api_tokens() {
-        let line = |config: &DevSettings| Plan::new(config).nodes[0].arguments.join(" ");
-        let mut production = config(1, 3000);
-        production.mode = Mode::Production;
-        let own = line(&production);
-        assert!(own.contains("--jwt-audience roomcast-dev") && own.contains("/api-tokens"));
-        production.passed.push(("api-token-file", "own".to_owned()));
-        assert!(!line(&production).contains("/api-tokens"));
+        assert!(!Plan::new(&production).is_exposed());
     }
 
     #[test]

@@ -184,11 +184,17 @@ pub(super) fn describe_cluster(restored: &Restored, new_cluster: &NewCluster) ->
     output.push('\n');
     if new_cluster.is_split {
         output.push_str(
-            "these counts are of the whole backup, but only the namespaces of the split were kept\n\
-             after all nodes have started, run `roomcast split finish`",
+            "these counts are of the whole backup, but only the namespaces of the split were kept",
         );
     } else {
         output.push_str(&backup::describe_undone(&restored.header));
+    }
+    output.push_str(
+        "\nthe new cluster has no document and admits nobody: after its nodes have started, run \
+         `roomcast apply`",
+    );
+    if new_cluster.is_split {
+        output.push_str(", and then `roomcast split finish`");
     }
     if restored.is_splitting && !new_cluster.is_split {
         output.push_str(

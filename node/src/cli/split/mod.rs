@@ -4,6 +4,8 @@
 
 mod revocations;
 
+use std::path::PathBuf;
+
 use roomcast_platform::logging::with_causes;
 use serde_json::{Value, json};
 
@@ -38,12 +40,16 @@ struct FinishArgs {
     /// File with an API token for the new cell [default: --token-file]
     #[arg(long, value_name = "FILE")]
     to_token_file: Option<String>,
+    /// The new cell's node.toml, whose secret gives the operator token and the CA of that cell
+    #[arg(long, value_name = "FILE")]
+    to_config: Option<PathBuf>,
 }
 
 const AFTER_BEGIN: &str = "next steps:
   1. run `roomcast backup` on this cell
   2. run `roomcast restore --split` for the new cell, and start that cell
-  3. run `roomcast split finish --to NEW_API`
+  3. run `roomcast apply` for the new cell, because a backup has no document
+  4. run `roomcast split finish --to NEW_API`
 to cancel, run `roomcast split abandon`";
 
 const AFTER_FINISH: &str = "next steps:
@@ -64,7 +70,7 @@ pub(super) async fn run(args: &Args) -> Result<String, Failure> {
         }
         Command::Finish(args) => {
             let new = args.old.for_other(&args.to, args.to_token_file.as_deref());
-            finish(&args.old, &new).await
+            finish(&args.old, &new.with_config(args.to_config.clone())).await
         }
         Command::Abandon(client) => abandon(client).await,
     }
@@ -88,7 +94,9 @@ async fn abandon(old: &ApiClient) -> Result<String, Failure> {
 
 async fn finish(old: &ApiClient, new: &ApiClient) -> Result<String, Failure> {
     let fences = Fences::read(new).await;
-    let fences = fences.map_err(context("cannot read the new cell (--to, --to-token-file)"))?;
+    let fences = fences.map_err(context(
+        "cannot read the new cell (--to, --to-config, --to-token-file)",
+    ))?;
     let Some(ticket) = &fences.ticket else {
         return without_ticket(&Fences::read(old).await?, &fences, &new.address());
     };

@@ -2,8 +2,10 @@
 //!
 //! - `problems`: formats the problems and derives the exit code.
 //! - `usage`: reads each node's uptime and resources, and formats the state and the last backup.
+//! - `document`: the document's version on each node.
 //! - `nodes`: the tables of members and of gateways.
 
+mod document;
 mod nodes;
 mod problems;
 mod usage;
@@ -11,14 +13,13 @@ mod usage;
 use std::io::Write as _;
 use std::time::Duration;
 
-use roomcast_cluster::SettingInForce;
 use serde::Deserialize;
 
 use self::problems::{exit_code, format_problems};
 use self::usage::{UsageReader, Usages};
 use super::api_client::ApiClient;
 use super::error::OperatorError;
-use super::text::{age, push};
+use super::text::push;
 use crate::api::http::{GroupReport, NamespaceReport, NodeReport};
 use crate::diagnostics::{NodeHost, Problems, RoundTrip, percent_encode};
 
@@ -156,12 +157,12 @@ fn table(response: &StatusResponse, usages: &Usages) -> String {
         (Some(reason), false) => push(&mut text, format_args!(", not ready: {reason}")),
         (None, false) => text.push_str(", not ready"),
     }
+    document::summary(&mut text, node, &response.hosts, usages);
     usage::summary(&mut text, node, usages);
     nodes::members(&mut text, node, &response.hosts, usages);
     round_trips(&mut text, node, &response.round_trips);
     nodes::gateways(&mut text, &node.gateways, &response.hosts, usages);
     groups(&mut text, &node.groups);
-    settings(&mut text, &node.settings);
     for backend in &node.backends {
         push(
             &mut text,
@@ -227,27 +228,6 @@ fn groups(text: &mut String, groups: &[GroupReport]) {
     }
 }
 
-/// Lists the settings that were changed or that differ from this node's configuration. `--json`
-/// shows all settings.
-fn settings(text: &mut String, settings: &[SettingInForce]) {
-    let is_shown = |setting: &&SettingInForce| setting.node.is_some() || setting.here.is_some();
-    for setting in settings.iter().filter(is_shown) {
-        push(
-            text,
-            format_args!("\nsetting {} is {}", setting.key, setting.value),
-        );
-        if let Some(node) = setting.node {
-            push(text, format_args!(", set by node {node}"));
-        }
-        if let Some(since_ms) = setting.since_ms {
-            push(text, format_args!(", in effect for {}", age(since_ms)));
-        }
-        if let Some(here) = &setting.here {
-            push(text, format_args!("; this node's configuration has {here}"));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -283,10 +263,7 @@ mod tests {
                 "group": 0, "leader": null, "term": 3, "applied": 12, "first": 1,
                 "connected": 2, "away": 1, "hash": "00ff",
             }],
-            "settings": [
-                { "key": "retention", "value": "30m", "node": 1, "since_ms": null, "here": "10m" },
-                { "key": "lease", "value": "5s", "node": null, "since_ms": null, "here": null },
-            ],
+            "settings": [{ "key": "retention", "value": "30m" }],
             "namespace": { "name": "/", "group": 0, "leader": null },
         });
         assert_eq!(
@@ -303,7 +280,6 @@ mod tests {
              9437184       -       -        120  g:5001   edge\n\
              group  leader  term  applied  first  connected  recoverable  hash\n    \
                  0       -     3       12      1          2            1  00ff\n\
-             setting retention is 30m, set by node 1; this node's configuration has 10m\n\
              backend chat on node 3 serves /chat /b; calls in progress: 4\n\
              namespace / is in group 0"
         );

@@ -60,7 +60,7 @@ pub(super) fn format_problems(all: Result<&Problems, &OperatorError>) -> String 
 }
 
 /// Lists nodes by id, and adds the host name of each gateway.
-fn node_list(nodes: &BTreeSet<NodeId>, hosts: &[NodeHost]) -> String {
+pub(super) fn node_list(nodes: &BTreeSet<NodeId>, hosts: &[NodeHost]) -> String {
     let name = |id: &NodeId| NodeName::of(*id, hosts).to_string();
     let names: Vec<String> = nodes.iter().map(name).collect();
     let plural = if names.len() == 1 { "" } else { "s" };

@@ -57,6 +57,12 @@ impl Usage {
         })
     }
 
+    /// The version of the document in effect. The inner `None` means that the node has none.
+    pub(super) fn document(&self) -> Option<Option<u64>> {
+        let version = self.value("document_version")? as u64;
+        Some((self.value("document_loaded")? == 1.0).then_some(version))
+    }
+
     pub(super) fn disk_free(&self) -> Option<String> {
         self.value("disk_free_bytes").map(size)
     }

@@ -1,12 +1,12 @@
 //! The table of alert rules.
 
 use super::{Condition, Level, Rule, RuleScope, rule};
-use crate::diagnostics::{details, overload, service};
+use crate::diagnostics::{configuration, details, overload, service};
 
 /// The effects of anything that can leave a group without a working majority.
 const STALLS_GROUPS: &[&str] = &["MembershipChangePending", "NoLeader"];
 /// The effects on a node that cannot serve.
-const STOPS_NODE: &[&str] = &["NoLeader", "NotReady"];
+const STOPS_NODE: &[&str] = &["NoLeader", "NoDocument", "NotReady"];
 /// The advice for both rules about a second cluster.
 const TWO_CLUSTERS_HELP: &str = "move the data directories of the unwanted cluster's nodes aside \
     and restart those nodes: after a restore, these are the nodes that were not restored, and \
@@ -124,9 +124,9 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         what: "the disk is nearly full: new writes are rejected",
-        help: "free space on the data directory's disk or enlarge it, or lower retention or \
-             retention-bytes and run `roomcast config confirm`; if that frees no space within a \
-             minute, you must free space or enlarge the disk",
+        help: "free space on the data directory's disk or enlarge it, or apply a lower \
+             retention or retention-bytes and run `roomcast config confirm`; if that frees no \
+             space within a minute, you must free space or enlarge the disk",
         see: "guides/disks.md#full-disks",
         // Without a majority that stores entries, operations queue up and count as overload.
         effects: &["MembershipChangePending", "NoLeader", "Overloaded"],
@@ -243,8 +243,22 @@ pub(crate) const RULES: &[Rule] = &[
         help: "make sure that a majority of the voters is running and can reach each other, and \
              that the node's disk is neither stalled nor full",
         see: "guides/cluster.md#members",
-        local_effects: &["NotReady"],
+        local_effects: &["NoDocument", "NotReady"],
         ..rule("NoLeader", "roomcast_lease_held", Condition::Below(1.0))
+    },
+    Rule {
+        what: "this node has no document in effect: it admits no clients, backends or API tokens",
+        help: "run `roomcast apply`; use `roomcast apply --create` only if the nodes of a new \
+             cluster are waiting to be created",
+        see: "guides/settings.md#changing-settings",
+        minutes: 5,
+        details: configuration::no_document,
+        local_effects: &["NotReady"],
+        ..rule(
+            "NoDocument",
+            "roomcast_document_loaded",
+            Condition::Below(1.0),
+        )
     },
     Rule {
         what: "this node is not ready and accepts no new clients",
@@ -468,7 +482,7 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         scope: RuleScope::AnyNode,
         what: "a change of retention hides events: they are deleted when its grace period ends",
-        help: "to restore the events, put the previous retention settings back; to delete them \
+        help: "to restore the events, apply the previous retention settings again; to delete them \
              now, run `roomcast config confirm`",
         see: "guides/monitoring.md#hidden-events",
         details: details::events_hidden,
@@ -480,15 +494,30 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         scope: RuleScope::AnyNode,
-        what: "access settings differ between nodes: a client's permissions depend on its node",
-        help: "unless a change is still rolling out, give every node the same value of the \
-             setting that `roomcast status` names",
-        see: "guides/monitoring.md#differing-access-settings",
-        // A rolling restart or the update of a mounted file takes minutes.
-        minutes: 30,
+        what: "the document lowers a limit that would evict events: the old limit stays in effect",
+        help: "to evict the events, run `roomcast config confirm`; to keep them, put the old limit \
+             back and run `roomcast apply`",
+        see: "guides/settings.md#changing-settings",
+        // An operator who means the change confirms it within minutes.
+        minutes: 15,
+        details: configuration::pending_limits,
         ..rule(
-            "AccessSettingsDiffer",
-            "roomcast_access_differences",
+            "LimitsPending",
+            "roomcast_limits_pending",
+            Condition::Above(0.0),
+        )
+    },
+    Rule {
+        scope: RuleScope::AnyNode,
+        what: "the document is encrypted with a cluster secret that is no longer the first",
+        help: "when all nodes have the same first secret, run `roomcast apply`; remove the old \
+             secret only after that",
+        see: "guides/settings.md#changing-settings",
+        // This outlasts the rolling restart that moves the new secret to the front.
+        minutes: 60,
+        ..rule(
+            "DocumentHasOldSecret",
+            "roomcast_document_old_secret",
             Condition::Above(0.0),
         )
     },
@@ -496,7 +525,7 @@ pub(crate) const RULES: &[Rule] = &[
         what: "the changed file for {key} is invalid: its previous contents stay in effect only \
              until the node restarts",
         help: "look up the error in the node's server log, and correct the file before the node \
-             restarts; for the key `config`, then send SIGHUP again",
+             restarts",
         see: "guides/settings.md#rejected-files",
         ..rule(
             "FileRefused",
@@ -649,14 +678,15 @@ pub(crate) const RULES: &[Rule] = &[
         )
     },
     Rule {
-        what: "this node's configuration differs from the cluster settings in effect",
-        help: "run `roomcast status` to list the settings that differ, then use the same values on \
-             every node; the most recent change is in effect",
+        what: "changed settings in a node's configuration file wait for a restart",
+        help: "restart the nodes that `roomcast status` names, one at a time, or undo the change",
         see: "guides/settings.md#changing-settings",
-        minutes: 1440,
+        // This outlasts a rolling restart.
+        minutes: 60,
+        details: configuration::awaiting_restart,
         ..rule(
-            "SettingsDiffer",
-            "roomcast_settings_differing",
+            "RestartPending",
+            "roomcast_settings_awaiting_restart",
             Condition::Above(0.0),
         )
     },

@@ -9,7 +9,6 @@ use std::borrow::Cow;
 
 use roomcast_platform::denials;
 use roomcast_proto::socketio::args::RESERVED_EVENT_NAMES;
-use roomcast_types::ids::NodeId;
 use roomcast_types::limits;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
@@ -129,12 +128,34 @@ pub(crate) struct SomeRooms(
 pub(crate) struct Setting {
     key: String,
     value: String,
-    /// The node whose configuration set the value. Null if it was set at bootstrap or is unknown.
-    node: Option<NodeId>,
-    /// When the value took effect, in Unix milliseconds, or null if unknown.
-    since_ms: Option<u64>,
-    /// The value in the responding node's own configuration, if it differs.
-    here: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(remote = "crate::document::DocumentStatus")]
+#[schemars(inline)]
+pub(crate) struct DocumentState {
+    /// The document's version. 0 if the cluster has never had one.
+    version: u64,
+    /// When that version was applied, in Unix milliseconds.
+    applied_ms: u64,
+    /// Why no document is in effect on this node.
+    problem: Option<String>,
+    /// The lowered limits that wait for a confirmation.
+    #[schemars(with = "Vec<LoweredLimit>")]
+    pending: Vec<crate::document::PendingLimit>,
+    /// Whether the document is encrypted with a cluster secret that is no longer the first.
+    has_old_secret: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(remote = "crate::document::PendingLimit")]
+#[schemars(inline)]
+pub(crate) struct LoweredLimit {
+    key: String,
+    /// The value before the confirmation.
+    value: String,
+    /// The value in the document.
+    wanted: String,
 }
 
 #[derive(Deserialize, JsonSchema)]
