@@ -14,7 +14,8 @@ use roomcast_types::limits::ASK_ALL_TIMEOUT;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore, TokenVerifier};
+use super::clients::ClientAccess;
+use crate::auth::tokens::{FoundCopies, KeyCopy, KeyStore};
 
 /// The request for a node's copies. Only the peer port serves it.
 const PATH: &str = "/peer/provider-keys";
@@ -105,7 +106,7 @@ impl KeyStore for DiskAndPeers {
 
 /// Sends this node's copies to other nodes, and passes all other requests to `next`.
 pub(super) struct Responder<H> {
-    pub(super) tokens: Option<Arc<TokenVerifier>>,
+    pub(super) clients: Arc<ClientAccess>,
     pub(super) next: H,
 }
 
@@ -115,8 +116,7 @@ impl<H: ApiRequestHandler> ApiRequestHandler for Responder<H> {
         if path != PATH {
             return self.next.respond(path, body).await;
         }
-        let copies = self.tokens.as_ref().map(|tokens| tokens.key_copies());
-        let body = serde_json::to_vec(&copies.unwrap_or_default()).expect("copies are JSON");
+        let body = serde_json::to_vec(&self.clients.key_copies()).expect("copies are JSON");
         AskResponse {
             status: 200,
             content_type: "application/json".to_owned(),

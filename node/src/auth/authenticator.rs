@@ -1,61 +1,81 @@
-//! Authenticates connecting clients, and tracks each socket's token until it expires or is renewed.
+//! Holds the rules that are in effect on this node, and authenticates connecting clients by them.
 
-use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use roomcast_engine::Handshake;
-use roomcast_platform::clock::unix_time;
-use roomcast_proto::command;
 use roomcast_state::RoomGrant;
 use serde_json::Value;
-use tokio::time::Instant;
 
-use super::jwt::{Claims, EXPIRED, InvalidToken, LEEWAY_S, UnverifiedToken, VerifiedToken};
-use super::policy::Rights;
-use super::revocation::session_key;
-use super::room_token::{self, GrantTerms, ROOM_GRANT_CLAIM};
+use super::jwt::{EXPIRED, UnverifiedToken};
+use super::room_token::{GrantTerms, check_login};
 use super::tokens::{TokenVerifier, VerifyError, bare_token};
-
-/// Whether a namespace admits clients without a token.
-type TakesGuests = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+use super::{AccessRules, SessionToken};
 
 /// Decides whether a connecting client needs a token, and verifies it. Runs before the
-/// application's handler.
-#[derive(Clone)]
-pub(crate) struct Authenticator {
-    pub(super) tokens: Arc<TokenVerifier>,
-    takes_guests: TakesGuests,
-    /// A namespace that authenticates its clients itself.
-    exempt_namespace: Option<Arc<str>>,
-}
+/// application's handler. Clones share their state.
+#[derive(Debug, Clone)]
+pub(crate) struct Authenticator(Arc<Current>);
 
-impl fmt::Debug for Authenticator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authenticator").finish_non_exhaustive()
-    }
+#[derive(Debug)]
+struct Current {
+    /// `None` without a document, which admits no client.
+    rules: RwLock<Option<Arc<AccessRules>>>,
+    /// See [`Authenticator::allows_everything`]. It changes only under the lock of `rules`.
+    allows_everything: AtomicBool,
+    /// A namespace that authenticates its clients itself.
+    exempt_namespace: Option<String>,
 }
 
 impl Authenticator {
-    pub(crate) fn new(
-        tokens: Arc<TokenVerifier>,
-        takes_guests: impl Fn(&str) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        Self {
-            tokens,
-            takes_guests: Arc::new(takes_guests),
-            exempt_namespace: None,
-        }
+    /// Creates an authenticator without rules.
+    pub(crate) fn new(exempt_namespace: Option<String>) -> Self {
+        Self(Arc::new(Current {
+            rules: RwLock::default(),
+            allows_everything: AtomicBool::new(false),
+            exempt_namespace,
+        }))
     }
 
-    /// Exempts one namespace from authentication.
-    pub(crate) fn exempting(self, namespace: Option<String>) -> Self {
-        let exempt_namespace = namespace.map(Arc::from);
-        Self {
-            exempt_namespace,
-            ..self
-        }
+    /// Puts other rules into effect for all further decisions.
+    pub(crate) fn switch(&self, rules: Option<AccessRules>) {
+        let is_open = |it: &AccessRules| it.allows_unlisted && it.policy.is_empty();
+        let mut current = self.0.rules.write();
+        (self.0.allows_everything).store(rules.as_ref().is_some_and(is_open), Ordering::SeqCst);
+        *current = rules.map(Arc::new);
+    }
+
+    /// Returns the rules for connected sockets.
+    pub(crate) fn rules(&self) -> Option<Arc<AccessRules>> {
+        self.0.rules.read().clone()
+    }
+
+    /// Returns the rules for new connections, or `None` if their clients must retry.
+    pub(crate) fn rules_for_admission(&self) -> Option<Arc<AccessRules>> {
+        self.rules().filter(|rules| (rules.is_latest)())
+    }
+
+    /// Whether these rules have not been replaced.
+    pub(crate) fn is_current(&self, rules: &Arc<AccessRules>) -> bool {
+        let current = self.0.rules.read();
+        current.as_ref().is_some_and(|it| Arc::ptr_eq(it, rules))
+    }
+
+    /// Whether the rules are those of development mode without a policy. This takes no lock.
+    pub(crate) fn allows_everything(&self) -> bool {
+        self.0.allows_everything.load(Ordering::SeqCst)
+    }
+
+    /// Returns the current verifier, if the rules have one.
+    pub(crate) fn tokens(&self) -> Option<Arc<TokenVerifier>> {
+        self.0.rules.read().as_ref()?.tokens.clone()
+    }
+
+    /// Whether a namespace authenticates its clients itself, so that no rules apply to them.
+    pub(crate) fn is_exempt(&self, namespace: &str) -> bool {
+        self.0.exempt_namespace.as_deref() == Some(namespace)
     }
 
     /// Returns the client's verified token, or `None` for a guest that may connect.
@@ -65,201 +85,85 @@ impl Authenticator {
     /// current cookie or header.
     pub(crate) async fn authenticate(
         &self,
+        rules: &AccessRules,
         namespace: &str,
         auth: &Value,
         handshake: &Handshake,
         is_reused: bool,
-    ) -> Result<Option<Arc<VerifiedToken>>, VerifyError> {
-        if self.exempt_namespace.as_deref() == Some(namespace) {
+    ) -> Result<Option<SessionToken>, VerifyError> {
+        let Some(tokens) = rules.tokens.as_ref().filter(|_| !self.is_exempt(namespace)) else {
             return Ok(None);
-        }
+        };
         let is_from_handshake = auth["token"].as_str().and_then(bare_token).is_none();
-        match self.tokens.find_token(auth, handshake)? {
-            Some(token) => match self.verify_login(&token).await {
+        let token = match tokens.find_token(auth, handshake)? {
+            Some(token) => match tokens.verify(&token).await {
                 Err(VerifyError::Rejected { code: EXPIRED, .. })
                     if is_reused && is_from_handshake =>
                 {
                     Err(VerifyError::Unavailable)
                 }
-                verified => verified.map(Some),
+                verified => verified,
             },
-            None if (self.takes_guests)(namespace) => Ok(None),
+            None if !rules.requires_token(namespace) => return Ok(None),
             None => Err(VerifyError::Rejected {
                 code: "token_missing",
                 message: "a token is needed in auth.token; in JavaScript: \
                           io(url, { auth: cb => getToken().then(token => cb({ token })) })"
                     .to_owned(),
             }),
-        }
+        }?;
+        check_login(&token)?;
+        let settings = Some(Arc::clone(tokens.settings()));
+        let token = SessionToken::new(self.clone(), token, settings, Duration::ZERO);
+        Ok(Some(token))
     }
 
-    /// The claim that identifies a token's user.
-    pub(crate) fn identity_claim(&self) -> &str {
-        self.tokens.identity_claim()
-    }
-
-    /// Whether a room token's grant has outlived the key that signed the token.
+    /// Whether a room token's grant has outlived the key that signed the token. A missing document
+    /// is no evidence of a removal.
     pub(crate) fn is_void(&self, grant: &RoomGrant) -> bool {
+        let Some(rules) = self.rules() else {
+            return false;
+        };
         GrantTerms::read(grant.terms()).is_none_or(|terms| {
-            let provider = terms.provider.as_deref();
-            (terms.signer).is_some_and(|key| self.tokens.lacks_key(key, provider))
+            let (tokens, provider) = (rules.tokens.as_ref(), terms.provider.as_deref());
+            (terms.signer).is_some_and(|key| tokens.is_none_or(|it| it.lacks_key(key, provider)))
         })
-    }
-
-    /// Verifies the token of a connect, a resume or a renewal.
-    async fn verify_login(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
-        let token = self.tokens.verify(token).await?;
-        if token.claims.given(ROOM_GRANT_CLAIM).is_some() {
-            let why = "it is a room token; pass it to `join`, and connect with a login token";
-            return Err(InvalidToken::invalid(why).into());
-        }
-        Ok(token)
     }
 
     /// Returns the unverified identity in a client's token. It may be shown to operators but must
     /// never be trusted.
     pub(crate) fn unverified_subject(&self, auth: &Value, handshake: &Handshake) -> Option<String> {
-        let token = self.tokens.find_token(auth, handshake).ok()??;
+        let tokens = self.tokens()?;
+        let token = tokens.find_token(auth, handshake).ok()??;
         UnverifiedToken::read(&token)
             .ok()?
-            .identified_by(self.identity_claim())
+            .identified_by(tokens.identity_claim())
             .unverified_claims()
             .subject()
             .map(str::to_owned)
     }
 }
 
-/// The longest wait for a token's expiry (30 years). An `Instant` cannot represent every `exp`.
-const WAIT_MAX: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
-
-/// The time to replace a token whose key was removed. A client gets as much time after the
-/// warning of an ordinary expiry.
-const REPLACEMENT_TIME: Duration = Duration::from_secs(30);
-
-/// The current token of one socket.
-pub(crate) struct SessionToken {
-    authenticator: Authenticator,
-    checked: Mutex<Checked>,
-}
-
-struct Checked {
-    token: Arc<VerifiedToken>,
-    at: Instant,
-    /// When the token's signing key was first found to be missing.
-    key_removed: Option<Instant>,
-}
-
-impl fmt::Debug for SessionToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("SessionToken")
-    }
-}
-
-impl SessionToken {
-    /// Wraps a token that was verified `age` ago.
-    pub(crate) fn new(
-        authenticator: Authenticator,
-        token: Arc<VerifiedToken>,
-        age: Duration,
-    ) -> Self {
-        let now = Instant::now();
-        let at = now.checked_sub(age).unwrap_or(now);
-        Self {
-            authenticator,
-            checked: Mutex::new(Checked {
-                token,
-                at,
-                key_removed: None,
-            }),
-        }
+#[cfg(test)]
+impl Authenticator {
+    /// Creates an authenticator for production with these secrets, and no policy.
+    pub(crate) fn with_secrets(secrets: &str) -> Self {
+        let authenticator = Self::new(None);
+        authenticator.switch_to("", TokenVerifier::from_secrets(secrets), false);
+        authenticator
     }
 
-    pub(crate) fn token(&self) -> Arc<VerifiedToken> {
-        Arc::clone(&self.checked.lock().token)
-    }
-
-    /// Returns the fields by which the log can revoke the token.
-    pub(crate) fn revocation_key(&self, identity: Option<&str>) -> command::Token {
-        session_key(&self.token(), identity)
-    }
-
-    pub(crate) fn claims(&self) -> Arc<Claims> {
-        Arc::clone(&self.checked.lock().token.claims)
-    }
-
-    /// Returns how long ago the token was verified.
-    pub(crate) fn age(&self) -> Duration {
-        self.checked.lock().at.elapsed()
-    }
-
-    /// Returns when the connection must close, unless the client sends a fresh token.
-    ///
-    /// A token with a stolen key can have any `exp`, so the removal of its key also ends a token.
-    /// The delay lets clients renew their tokens, and lets an operator undo a mistaken removal.
-    pub(crate) fn deadline(&self) -> Instant {
-        let now = Instant::now();
-        let Checked {
-            token, key_removed, ..
-        } = &mut *self.checked.lock();
-        let is_removed = self.authenticator.tokens.is_key_removed(token);
-        *key_removed = is_removed.then(|| key_removed.unwrap_or(now));
-        let expires = Duration::from_secs(token.expires_s.saturating_add(LEEWAY_S));
-        let expiry = now + expires.saturating_sub(unix_time()).min(WAIT_MAX);
-        key_removed.map_or(expiry, |removed| expiry.min(removed + REPLACEMENT_TIME))
-    }
-
-    /// See [`Authenticator::is_void`].
-    pub(crate) fn is_void(&self, grant: &RoomGrant) -> bool {
-        self.authenticator.is_void(grant)
-    }
-
-    /// Verifies a fresh token for the same user.
-    pub(crate) async fn verify_fresh(
+    pub(crate) fn switch_to(
         &self,
-        token: &str,
-    ) -> Result<Arc<VerifiedToken>, VerifyError> {
-        let token = bare_token(token).unwrap_or_default();
-        let token = self.authenticator.verify_login(token).await?;
-        self.check_user(&token)?;
-        Ok(token)
-    }
-
-    /// Replaces the token with one that [`Self::verify_fresh`] returned.
-    pub(crate) fn replace(&self, token: Arc<VerifiedToken>) {
-        *self.checked.lock() = Checked {
-            token,
-            at: Instant::now(),
-            key_removed: None,
-        };
-    }
-
-    /// Verifies that a room token was issued to this user for this room, and returns its grant.
-    pub(crate) async fn verify_room_token(
-        &self,
-        token: &str,
-        namespace: &str,
-        room: &str,
-    ) -> Result<(command::RoomGrant, Rights), VerifyError> {
-        let token = bare_token(token).unwrap_or_default();
-        let token = match self.authenticator.tokens.verify(token).await {
-            Err(VerifyError::Rejected { code: EXPIRED, .. }) => Err(VerifyError::Rejected {
-                code: EXPIRED,
-                message: "the room token has expired: request a new one".to_owned(),
-            }),
-            verified => verified,
-        }?;
-        self.check_user(&token)?;
-        let provider = self.authenticator.tokens.provider_of(&token);
-        room_token::grant(&token, provider, namespace, room)
-    }
-
-    fn check_user(&self, token: &VerifiedToken) -> Result<(), VerifyError> {
-        if token.claims.subject() == self.claims().subject() {
-            return Ok(());
-        }
-        Err(VerifyError::Rejected {
-            code: "forbidden",
-            message: "the token belongs to another user than this connection".to_owned(),
-        })
+        policy: &str,
+        tokens: impl Into<Option<Arc<TokenVerifier>>>,
+        allows_unlisted: bool,
+    ) {
+        self.switch(Some(AccessRules {
+            policy: Arc::new(super::policy::Permissions::parse(policy).unwrap()),
+            tokens: tokens.into(),
+            allows_unlisted,
+            is_latest: Box::new(|| true),
+        }));
     }
 }

@@ -1,6 +1,8 @@
 //! Authenticates clients by their tokens, and decides what they may do.
 //!
-//! - `authenticator`: decides whether a client needs a token, and tracks a socket's token.
+//! - `rules`: what one version of the document says about clients.
+//! - `authenticator`: holds the current rules, and decides whether a client needs a token.
+//! - `session_token`: tracks a socket's token.
 //! - `tokens`: finds a client's token, and selects the keys that verify it.
 //! - `namespace_query`: keeps a Socket.IO 2 socket from repeating an earlier token.
 //! - `jwt`: validates a token's claims and verifies its signature.
@@ -16,7 +18,7 @@
 //! 2. [`tokens::TokenVerifier`] takes the token from `auth.token`, the `Authorization` header or a
 //!    cookie. A client without a token is a guest, or is rejected.
 //! 3. Unless the token is cached, [`jwt`] checks its times and audience. It then verifies the
-//!    signature with keys from a file or from the token's OpenID provider.
+//!    signature with keys from the document or from the token's OpenID provider.
 //! 4. `socketio::connect` passes the verified claims to the namespace's `Handler::decide_with`.
 //!    Before any handler, `pubsub::authorizer` rejects a client that the policy excludes.
 //! 5. The built-in handler's `pubsub::authorizer` substitutes the claims into the [`policy`]. The
@@ -33,9 +35,13 @@ pub(crate) mod namespace_query;
 pub(crate) mod policy;
 mod revocation;
 mod room_token;
+mod rules;
+mod session_token;
 pub(crate) mod tokens;
 
-pub(crate) use authenticator::{Authenticator, SessionToken};
+pub(crate) use authenticator::Authenticator;
 pub use revocation::Revocation;
 pub(crate) use revocation::{TokenLifetime, session_key};
 pub(crate) use room_token::GrantTerms;
+pub(crate) use rules::AccessRules;
+pub(crate) use session_token::SessionToken;

@@ -114,7 +114,8 @@ fn compare(
     handshake: &Handshake,
     authenticator: Option<&Authenticator>,
 ) -> Result<Option<Change>, TwoUsers> {
-    let identity_claim = authenticator.map_or(SUBJECT, Authenticator::identity_claim);
+    let tokens = authenticator.and_then(Authenticator::tokens);
+    let identity_claim = tokens.as_ref().map_or(SUBJECT, |it| it.identity_claim());
     let read = |token: &str| Summary::read(token, identity_claim);
     let namesake = handshake.query(name).map(bare_token);
     let in_url = namesake.or_else(|| token_in_url(handshake).map(|(_, token)| Some(token)));
@@ -128,8 +129,8 @@ fn compare(
             _ => Ok(None),
         },
         (Some(own), _) => {
-            let found = match authenticator {
-                Some(authenticator) => authenticator.tokens.find_token(&Value::Null, handshake),
+            let found = match &tokens {
+                Some(tokens) => tokens.find_token(&Value::Null, handshake),
                 None => find_in_request(&Value::Null, handshake, None),
             };
             let other = found.ok().flatten().filter(|other| other != own);
@@ -137,7 +138,7 @@ fn compare(
                 // A proxy may add a header with a token of its own issuer.
                 Some((own, other)) if own.issuer == other.issuer => {
                     // An application that verifies tokens itself may read only `auth`.
-                    Ok(own.change_to(&other)?.filter(|_| authenticator.is_some()))
+                    Ok(own.change_to(&other)?.filter(|_| tokens.is_some()))
                 }
                 _ => Ok(None),
             }

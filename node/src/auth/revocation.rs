@@ -1,5 +1,6 @@
 //! Describes which tokens to revoke (see `node/state/src/access/revocations.rs`).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_platform::clock::unix_time;
@@ -11,12 +12,23 @@ use serde_json::{Map, Value};
 use super::jwt::{LEEWAY_S, UnverifiedToken, VerifiedToken, id};
 
 /// The setting `jwt_lifetime_max`. A revocation lasts until all such tokens have expired.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct TokenLifetime(pub(crate) Duration);
+#[derive(Clone)]
+pub(crate) struct TokenLifetime(Arc<dyn Fn() -> Duration + Send + Sync>);
+
+impl TokenLifetime {
+    /// Calls `current` for each revocation.
+    pub(crate) fn following(current: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        Self(Arc::new(current))
+    }
+
+    pub(crate) fn get(&self) -> Duration {
+        (self.0)()
+    }
+}
 
 impl Default for TokenLifetime {
     fn default() -> Self {
-        Self(limits::REVOCATION_KEPT)
+        Self::following(|| limits::REVOCATION_KEPT)
     }
 }
 
@@ -97,12 +109,12 @@ impl Revocation {
     }
 
     /// Returns the log command. By default, it covers the tokens that were issued up to now.
-    pub(crate) fn into_command(self, lifetime: TokenLifetime) -> Result<Revoke, &'static str> {
+    pub(crate) fn into_command(self, lifetime: Duration) -> Result<Revoke, &'static str> {
         let now_s = unix_time().as_secs();
         let issued_s = self.issued_through.unwrap_or(now_s);
         // The issue time, the lifetime and the expiry each have the leeway.
         let margin = Duration::from_secs(issued_s.saturating_sub(now_s) + 3 * LEEWAY_S);
-        let retention = self.retention.max(lifetime.0 + margin);
+        let retention = self.retention.max(lifetime + margin);
         Ok(Revoke {
             whose: Some(self.target()?),
             issued_s,
@@ -155,7 +167,7 @@ mod tests {
         let lifetime = Duration::from_secs(100 * 86_400);
         let kept = |requested| {
             let revocation = Revocation::of_token("t").kept_for(requested);
-            let command = revocation.into_command(TokenLifetime(lifetime)).unwrap();
+            let command = revocation.into_command(lifetime).unwrap();
             Duration::from_millis(command.kept_ms)
         };
         assert!(kept(Duration::from_secs(1)) > lifetime + Duration::from_secs(2 * LEEWAY_S));

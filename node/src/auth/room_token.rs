@@ -12,11 +12,11 @@ use serde_json::Value;
 use super::jwt::{InvalidToken, LEEWAY_S, VerifiedToken, id};
 use super::policy::{EventLimits, Rights, SIZE_FORM};
 use super::revocation::revocation_key;
-use super::tokens::VerifyError;
+use super::tokens::{JwtSettings, VerifyError};
 use crate::spelling;
 
 /// The claim that makes a token a room token. Such a token is not valid for connecting.
-pub(super) const ROOM_GRANT_CLAIM: &str = "room_grant";
+const ROOM_GRANT_CLAIM: &str = "room_grant";
 
 /// An unknown key may be meant as a restriction, so it is not ignored.
 #[derive(Deserialize)]
@@ -82,6 +82,22 @@ impl GrantTerms {
             json => serde_json::from_str(json).ok(),
         }
     }
+
+    /// Returns the key that signed the token, if these settings no longer have its source.
+    pub(crate) fn key_missing_from(&self, settings: &JwtSettings) -> Option<u64> {
+        let provider = self.provider.as_deref();
+        (self.signer).filter(|key| settings.lacks_source(*key, provider))
+    }
+}
+
+/// Checks that a token is valid for a connect, a resume or a renewal.
+pub(super) fn check_login(token: &VerifiedToken) -> Result<(), InvalidToken> {
+    match token.claims.given(ROOM_GRANT_CLAIM) {
+        Some(_) => Err(InvalidToken::invalid(
+            "it is a room token; pass it to `join`, and connect with a login token",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Returns what a verified token grants in a room, and the rights in it. It always grants `join`.
@@ -143,9 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_room_token_has_the_usual_spellings_and_no_others() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), SECRET).unwrap();
-        let verifier = TokenVerifier::from_secrets(file.path()).unwrap();
+        let verifier = TokenVerifier::from_secrets(SECRET);
         let limited = |name: &str, value| json!({ "room": 42, "allow": "signal", name: value });
         let expires_s = roomcast_platform::clock::unix_time().as_secs() + 3600;
         for (claim, is_valid) in [

@@ -1,4 +1,4 @@
-//! `roomcast policy check`: prints the permissions that a policy file grants to a token, or
+//! `roomcast policy check`: prints the permissions that a document's policy grants to a token, or
 //! explains one action.
 
 use std::fmt::Write as _;
@@ -6,11 +6,14 @@ use std::path::Path;
 
 use clap::builder::{StringValueParser, TypedValueParser};
 use roomcast_platform::clock::unix_time;
+use roomcast_platform::files::text;
+use toml::de::DeTable;
 
-use crate::auth::jwt::{Claims, UnverifiedToken};
+use crate::auth::jwt::{Claims, SUBJECT, UnverifiedToken};
 use crate::auth::policy::{Action, EventFacts, Permissions, Rights, Room};
+use crate::config::identity_claim;
 
-const POLICY: &str = "policy";
+const DOCUMENT: &str = "document";
 const TOKEN: &str = "token";
 const ACTIONS: [&str; 9] = [
     "connect",
@@ -32,7 +35,7 @@ pub(crate) struct PolicyError {
     problem: String,
 }
 
-/// Inspect a policy file
+/// Inspect the policy of a document
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(subcommand)]
@@ -47,20 +50,24 @@ enum Command {
 /// Print a client's permissions in each namespace and room, or explain one action
 #[derive(Debug, clap::Args)]
 struct CheckArgs {
-    /// The node's --policy-file
+    /// The document. The files that it names are not read
     #[arg(
         long,
+        visible_alias = "policy",
         value_name = "FILE",
-        env = "ROOMCAST_POLICY_FILE",
-        hide_env_values = true
+        env = "ROOMCAST_DOCUMENT",
+        hide_env_values = true,
+        default_value = "cluster.toml"
     )]
-    policy: String,
+    document: String,
     /// Client token to evaluate. Its signature is not verified [default: a guest]
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
-    #[command(flatten)]
-    identity_claim: super::token::IdentityClaim,
-    /// Show only this namespace [default: all namespaces in the file]
+    /// Claim that identifies the user [default: the document's jwt_identity_claim, or sub]
+    #[arg(long, value_name = "CLAIM")]
+    #[arg(value_parser = |text: &str| identity_claim(text).map_err(|(problem, _)| problem))]
+    identity_claim: Option<String>,
+    /// Show only this namespace [default: all namespaces in the policy]
     #[arg(long, value_name = "NAME")]
     #[arg(value_parser = StringValueParser::new().map(crate::spelling::namespace))]
     namespace: Option<String>,
@@ -149,23 +156,36 @@ impl CheckArgs {
 
 pub(super) fn run(args: &Args) -> Result<String, PolicyError> {
     let Command::Check(args) = &args.command;
-    let path = &args.policy;
-    let permissions = Permissions::read(Path::new(path));
-    let permissions =
-        permissions.map_err(|problem| invalid_flag(POLICY, format!("`{path}` {problem}")))?;
-    evaluate(args, &permissions)
+    let path = &args.document;
+    let invalid = |problem| invalid_flag(DOCUMENT, format!("`{path}` {problem}"));
+    let text = text::read(Path::new(path)).map_err(invalid)?;
+    let permissions = Permissions::of_document(&text).and_then(Permissions::checked);
+    let claim = args.identity_claim.clone();
+    let claim = claim.or_else(|| identity_claim_of(&text));
+    let claim = claim.as_deref().unwrap_or(SUBJECT);
+    evaluate(args, &permissions.map_err(invalid)?, claim)
+}
+
+fn identity_claim_of(document: &str) -> Option<String> {
+    let table = DeTable::parse(document).ok()?;
+    let value = table.get_ref().get("jwt_identity_claim")?;
+    value.get_ref().as_str().map(str::to_owned)
 }
 
 fn invalid_flag(flag: &'static str, problem: String) -> PolicyError {
     PolicyError { flag, problem }
 }
 
-fn evaluate(args: &CheckArgs, permissions: &Permissions) -> Result<String, PolicyError> {
+fn evaluate(
+    args: &CheckArgs,
+    permissions: &Permissions,
+    identity_claim: &str,
+) -> Result<String, PolicyError> {
     let claims = match args.token.as_deref() {
         Some(token) => {
             let token = UnverifiedToken::read(token)
                 .map_err(|error| invalid_flag(TOKEN, format!("is invalid: {}", error.message)))?;
-            let token = token.identified_by(&args.identity_claim.name);
+            let token = token.identified_by(identity_claim);
             Some(token.unverified_claims().clone())
         }
         None => None,
@@ -178,6 +198,9 @@ fn evaluate(args: &CheckArgs, permissions: &Permissions) -> Result<String, Polic
         None => permissions.namespaces_of(claims.as_ref()),
     };
     let mut output = describe_client(claims.as_ref());
+    if listed.is_empty() {
+        output.push_str("\n\nthe policy lists no namespace");
+    }
     for namespace in &listed {
         let grants = permissions.grants(namespace, claims.as_ref());
         let grants =
@@ -221,7 +244,7 @@ fn describe_client(claims: Option<&Claims>) -> String {
     };
     let subject = claims
         .subject()
-        .unwrap_or("unknown user: the token lacks the claim that --identity-claim names");
+        .unwrap_or("unknown user: the token lacks its identity claim");
     let now_s = unix_time().as_secs();
     let ends_s = claims.all().get("exp").and_then(serde_json::Value::as_u64);
     match ends_s {
@@ -345,6 +368,29 @@ durable_subscribers = { when = { role = "worker" } }
     }
 
     #[test]
+    fn the_command_reads_the_identity_claim_and_the_policy_of_a_document() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let keys = "jwt_key_file = 'nowhere'\njwt_identity_claim = 'id'\nbackends = { '/' = 'a' }";
+        let claims = json!({ "sub": "ada", "id": 7 });
+        let token = jwt::sign(claims.as_object().unwrap(), &"s".repeat(32));
+        let flags = [
+            "--document",
+            file.path().to_str().unwrap(),
+            "--token",
+            &token,
+        ];
+        for (tables, expected) in [
+            ("['/']\n'u:{id}' = 'join'", "7\n\n/\n  u:7  join"),
+            ("", "7\n\nthe policy lists no namespace"),
+        ] {
+            std::fs::write(file.path(), format!("{keys}\n{tables}")).unwrap();
+            assert_eq!(run(&flags).unwrap(), expected);
+        }
+        let by_flag = run(&[&flags[..], &["--identity-claim", "sub"]].concat());
+        assert!(by_flag.unwrap().starts_with("ada\n"));
+    }
+
+    #[test]
     fn the_command_explains_a_forbidden_except() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "['/'.guests]\nr = 'publish'").unwrap();
@@ -383,7 +429,7 @@ durable_subscribers = { when = { role = "worker" } }
         let staff = run(&["--policy", path, "--namespace", "staff-1"]).unwrap();
         assert!(staff.ends_with("the namespace allows no guests"), "{staff}");
         let other = run(&["--policy", path, "--namespace", "/x"]).unwrap();
-        assert!(other.ends_with("is not in the policy file"), "{other}");
+        assert!(other.ends_with("is not in the policy"), "{other}");
         let opaque = run(&["--policy", path, "--token", "opaque"]).unwrap_err();
         assert!(
             opaque.starts_with("flag --token is invalid: the token is not a JWT"),

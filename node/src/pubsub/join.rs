@@ -7,15 +7,15 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
-use super::authorizer::Authorizer;
+use super::authorizer::{Authorizer, UndecidedRooms};
 use super::reply::{Code, Refusal, error_ack, ok_offset, ok_with, reply};
 use super::room_limit::PendingRooms;
 use super::{Pubsub, checks, request, with};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
 use crate::socketio::{
-    Ack, AckTiming, Completed, Event, GrantedRooms, Joined, NamedRooms, Operation, RoomGranter,
-    Socket, replay_request,
+    Ack, AckTiming, Completed, Event, GrantedRooms, Joined, NamedRooms, Operation, OperationError,
+    RoomGranter, Socket, WorkGuard, replay_request,
 };
 use crate::spelling;
 
@@ -48,6 +48,7 @@ pub(super) struct AckContext {
     /// See [`Authorized::assigned`].
     assigned: Vec<String>,
     pending: PendingRooms,
+    work: Option<WorkGuard>,
 }
 
 impl JoinOptions {
@@ -135,7 +136,7 @@ impl Pubsub {
     }
 
     pub(super) async fn join(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
-        let grants = self.grants(socket);
+        let work = self.begin_request(socket);
         let (join, pending) = match self.admit_join(socket, event).await {
             Ok(authorized) => authorized,
             Err(refusal) => return reply(ack, Err(refusal)),
@@ -145,35 +146,34 @@ impl Pubsub {
             starts_at_boundary: join.options.starts_at_boundary(),
             assigned: join.assigned,
             pending,
+            work,
         };
         let completed = in_order(join.operation, socket, ack, context);
-        let (Some(authorizer), Some(grants)) = (&self.authorizer, grants) else {
-            return;
-        };
-        if has_token {
+        if let Some(authorizer) = &self.authorizer
+            && has_token
+            && self.grants(socket).is_some()
+        {
             // The client's next request may need the grant.
             completed.await.ok();
-        }
-        // A policy change between the check and the submission has not seen this join.
-        let is_current = self
-            .grants(socket)
-            .is_some_and(|now| Arc::ptr_eq(&now, &grants));
-        if has_token || !is_current {
             authorizer.sync_rooms(socket);
         }
     }
-}
 
-pub(super) fn leave(grants: Option<&Grants>, socket: &Socket, event: &Event, ack: Option<Ack>) {
-    let room = request::room_name(event).and_then(|room| {
-        request::options::<LeaveOptions>(event)?;
-        request::check_not_private(socket, &room)?;
-        checks::check_leave(grants, &room).map(|()| room)
-    });
-    with(room, ack, |room, ack| {
-        let leave = socket.leave_silently(room);
-        drop(in_order(leave, socket, ack, AckContext::default()));
-    });
+    pub(super) fn leave(&self, socket: &Socket, event: &Event, ack: Option<Ack>) {
+        let context = AckContext {
+            work: self.begin_request(socket),
+            ..AckContext::default()
+        };
+        let room = request::room_name(event).and_then(|room| {
+            request::options::<LeaveOptions>(event)?;
+            request::check_not_private(socket, &room)?;
+            checks::check_leave(self.grants(socket).as_deref(), &room).map(|()| room)
+        });
+        with(room, ack, |room, ack| {
+            let leave = socket.leave_silently(room);
+            drop(in_order(leave, socket, ack, context));
+        });
+    }
 }
 
 async fn authorize(
@@ -250,7 +250,16 @@ pub(super) fn in_order(
 ) -> oneshot::Receiver<()> {
     let (completing, completed) = oneshot::channel();
     let socket = socket.downgrade();
-    operation.send_ack(ack, AckTiming::InOrder, move |result| {
+    let request = context.work.map(|work| (work, socket.clone()));
+    let observe = move |result| {
+        if let Some((_work, socket)) = request
+            && matches!(result, Err(OperationError::UnknownOutcome))
+            && let Some(socket) = socket.upgrade()
+        {
+            socket.extensions().insert(UndecidedRooms);
+        }
+    };
+    operation.observe_and_ack(observe, ack, AckTiming::InOrder, move |result| {
         drop((context.pending, completing));
         match result {
             Ok(done) if !context.assigned.is_empty() => {

@@ -2,7 +2,7 @@
 //!
 //! - `request`: parses the arguments of clients' events.
 //! - `reply`: formats acknowledgements.
-//! - `authorizer`: enforces the policy file.
+//! - `authorizer`: enforces the policy.
 //! - `checks`: authorizes single requests.
 //! - `join`: the `join` and `leave` events.
 //! - `publish`: the `publish` event.
@@ -58,7 +58,7 @@ use roomcast_types::limits;
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::{
     Ack, Admission, ConnectRequest, Decision, Event, EventClass, Handler, Known, Rejection, Socket,
-    TokenPolicy, Unadmitted,
+    Unadmitted, WorkGuard,
 };
 use crate::spelling;
 
@@ -69,13 +69,13 @@ const PENDING_MAX: std::time::Duration = limits::OPERATION_DEADLINE.saturating_m
 ///
 /// It serves the events `join`, `leave`, `publish`, `ack`, `members`, `presence` and `history`. In
 /// development mode it serves every namespace. An application that embeds a node gets it through
-/// the policy file, and cannot create one that ignores that file. Clones share their state.
+/// the policy, and cannot create one that ignores it. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pubsub {
     presence: Presence,
     /// Whether `auth.identity` and `auth.data`, which a client declares about itself, are ignored.
     ignores_declared_identity: bool,
-    /// Enforces the policy file. `None` allows everything, in development mode.
+    /// Enforces the policy. `None` allows everything, and only tests serve clients that way.
     authorizer: Option<Authorizer>,
     floods: Floods,
 }
@@ -83,26 +83,31 @@ pub(crate) struct Pubsub {
 impl Pubsub {
     /// Creates a handler for production, which allows only what a policy grants. It ignores the
     /// unverified `auth.identity` and `auth.data` of clients.
-    pub(crate) fn for_production(authorizer: Option<Authorizer>) -> Self {
+    pub(crate) fn for_production(authorizer: Authorizer) -> Self {
         let handler = Self {
             ignores_declared_identity: true,
             ..Self::default()
         };
-        handler.with_authorizer(Some(authorizer.unwrap_or_else(Authorizer::without_rules)))
+        handler.with_authorizer(authorizer)
     }
 
-    /// Restricts clients to what a policy file allows.
+    /// Restricts clients to what a policy allows.
     #[must_use]
-    pub(crate) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
+    pub(crate) fn with_authorizer(self, authorizer: Authorizer) -> Self {
         Self {
             presence: self.presence.with_authorizer(authorizer.clone()),
-            authorizer,
+            authorizer: Some(authorizer),
             ..self
         }
     }
 
     fn grants(&self, socket: &Socket) -> Option<Arc<Grants>> {
         self.authorizer.as_ref()?.grants(socket)
+    }
+
+    /// See [`Authorizer::begin_request`].
+    fn begin_request(&self, socket: &Socket) -> Option<WorkGuard> {
+        Some(self.authorizer.as_ref()?.begin_request(socket))
     }
 
     /// Returns a check of the socket's current right to a room, for a read that can wait.
@@ -209,7 +214,7 @@ impl Handler for Pubsub {
         };
         match event.name.as_str() {
             "join" => Box::pin(self.join(socket, &event, ack)).await,
-            "leave" => join::leave(grants, socket, &event, ack),
+            "leave" => self.leave(socket, &event, ack),
             "publish" => {
                 if let Some(waiting) = self.publish(grants, socket, event, ack) {
                     waiting.await;
@@ -247,11 +252,7 @@ impl Handler for Pubsub {
         }
     }
 
-    async fn on_disconnect(&self, socket: &Socket, _reason: &str) {
-        if let Some(authorizer) = &self.authorizer {
-            authorizer.untrack(socket);
-        }
-    }
+    async fn on_disconnect(&self, _: &Socket, _reason: &str) {}
 }
 
 /// Runs `go` with a valid request, or replies with the error.

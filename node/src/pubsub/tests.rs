@@ -15,6 +15,7 @@ mod policy_namespaces;
 mod policy_search;
 mod publish_order;
 mod removals;
+mod switches;
 mod tokens;
 mod trials;
 

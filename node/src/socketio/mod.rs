@@ -42,6 +42,7 @@ pub use arguments::{Answer, Answers, ArgumentError, Binary};
 pub(crate) use connect::checks::TokenPolicy;
 pub(crate) use connection::client::INVALID_NAMESPACE;
 pub(crate) use connection::client::{Clients, Door};
+pub(crate) use connection::open_work::{OpenWork, WorkGuard};
 pub(crate) use connection::slot::HandlerInput;
 pub(crate) use emit::broadcast::EventClass;
 pub use emit::broadcast::{Broadcast, Unlogged};

@@ -131,8 +131,20 @@ impl Operation {
         timing: AckTiming,
         render: impl FnOnce(ReportedResult) -> String + Send + 'static,
     ) {
+        self.observe_and_ack(|_| {}, ack, timing, render);
+    }
+
+    /// Like [`Self::send_ack`], but first shows the result to `observe`, also without an `ack`.
+    pub(crate) fn observe_and_ack(
+        self,
+        observe: impl FnOnce(OperationResult) + Send + 'static,
+        ack: Option<Ack>,
+        timing: AckTiming,
+        render: impl FnOnce(ReportedResult) -> String + Send + 'static,
+    ) {
         let (group, context) = (Arc::clone(&self.group), event_context::current());
         self.issue(move |result, by| {
+            observe(result);
             let Some(ack) = ack else {
                 if let Err(error) = result {
                     event_context::run_with(context, || refusal(&group, error, by).count());

@@ -53,8 +53,8 @@ impl Io {
     /// - `Invalid` for an empty name, an identity that is a JWT, or a JWT without `jti`.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
         let application = self.cluster.server_events().application();
-        let lifetime = application.and_then(|it| it.state().get::<TokenLifetime>().copied());
-        let revoke = revocation.into_command(lifetime.unwrap_or_default());
+        let lifetime = application.and_then(|it| it.state().get::<TokenLifetime>().cloned());
+        let revoke = revocation.into_command(lifetime.unwrap_or_default().get());
         let mut revoke = revoke.or(Err(OperationError::Invalid))?;
         // An operator needs these lines to repeat revocations after a restore.
         let of = revoke.whose.as_ref().map(tracing::field::debug);

@@ -85,7 +85,7 @@ impl Node {
         };
         adjust(&mut start);
         let cluster = Cluster::join(start).await.unwrap();
-        let clients = Clients::new(Arc::clone(&cluster), namespaces, EVENT_BYTES_MAX);
+        let clients = Clients::new(Arc::clone(&cluster), namespaces);
         let door = Arc::new(Door::default());
         door.unlock(clients);
         let engine = Arc::new(Engine::new(1, config, entropy, door));

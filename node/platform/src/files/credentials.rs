@@ -23,7 +23,7 @@ pub fn credential_lines(text: &str) -> Result<Vec<(&str, u32)>, String> {
     match json.or(lines.first().filter(|_| is_json(text.trim()))) {
         Some((_, number)) => Err(format!(
             "has JSON in line {number}; expected one secret per line (a public key set belongs in \
-             jwt-key-file)"
+             jwt_key_file)"
         )),
         None => Ok(lines),
     }

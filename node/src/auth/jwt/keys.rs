@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ring::digest::{SHA256, digest};
 use roomcast_platform::files::credential_lines;
 
 use super::crypto::{Algorithm, Key, Material};
@@ -41,6 +42,19 @@ impl PartialEq for Keys {
     }
 }
 
+impl Eq for Keys {}
+
+/// Names a key for operators, in six hexadecimal digits.
+///
+/// A fingerprint is hashed again, because HMAC uses the SHA-256 of a long secret as its key. A name
+/// then only allows testing guesses, which any token allows too.
+pub(crate) fn key_name(fingerprint: u64) -> String {
+    let text = [b"roomcast key name".as_slice(), &fingerprint.to_be_bytes()].concat();
+    let hash = digest(&SHA256, &text);
+    let start = hash.as_ref().iter().take(3);
+    start.map(|byte| format!("{byte:02x}")).collect()
+}
+
 impl Keys {
     /// Parses secrets, one per line. The error never quotes the text.
     pub(crate) fn secrets(text: &str) -> Result<Self, String> {
@@ -55,15 +69,6 @@ impl Keys {
 
     /// Parses a key file with at least one public key: concatenated PEM blocks, or a JWKS.
     pub(crate) fn public(text: &str) -> Result<Self, String> {
-        let keys = Self::public_or_withdrawn(text)?;
-        (keys.count() > 0)
-            .then_some(keys)
-            .ok_or_else(|| NO_KEY.to_owned())
-    }
-
-    /// Like [`Keys::public`], but also accepts a file that has no keys on purpose: an empty set, or
-    /// PEM blocks that are all commented out.
-    pub(crate) fn public_or_withdrawn(text: &str) -> Result<Self, String> {
         let is_json = text.trim_start().starts_with('{');
         let keys = match is_json {
             true => Self::set(text)?,
@@ -72,13 +77,12 @@ impl Keys {
                 Vec::new(),
             )?,
         };
-        let is_commented_out =
-            |line: &str| line.trim_start().starts_with('#') && line.contains("-----BEGIN");
         match keys.count() {
             0 if !keys.warnings.is_empty() => {
                 Err(format!("{NO_KEY}: {}", keys.warnings.join("; ")))
             }
-            0 if !is_json && !text.lines().any(is_commented_out) => Err(format!(
+            0 if is_json => Err(NO_KEY.to_owned()),
+            0 => Err(format!(
                 "{NO_KEY}: it does not begin with `{{`, and no line starts a PEM block"
             )),
             _ => Ok(keys),
@@ -115,6 +119,12 @@ impl Keys {
         self.all.len()
     }
 
+    /// Returns the keys' names in their order. They are the labels of the metric `token_key_uses`.
+    pub(crate) fn fingerprints(&self) -> Vec<String> {
+        let all = self.all.iter();
+        all.map(|key| key_name(key.fingerprint)).collect()
+    }
+
     /// Whether a key has this fingerprint.
     pub(crate) fn contains(&self, fingerprint: u64) -> bool {
         self.all.iter().any(|key| key.fingerprint == fingerprint)
@@ -148,7 +158,7 @@ impl Keys {
 /// are commented out.
 pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     if text.contains("-----BEGIN") {
-        return Err("has a PEM key, not a secret; give public keys in jwt-key-file".to_owned());
+        return Err("has a PEM key, not a secret; give public keys in jwt_key_file".to_owned());
     }
     if text.trim().is_empty() {
         return Err("is empty".to_owned());
@@ -157,7 +167,7 @@ pub(crate) fn secret_lines(text: &str) -> Result<Vec<&str>, String> {
     let is_public = |text: &str| pem::is_ssh_key(text) || pem::without_markers(text).is_some();
     let texts = lines.iter().map(|(line, _)| *line);
     if texts.clone().any(is_public) || is_public(&texts.collect::<String>()) {
-        return Err("has a public key, not a secret; give public keys in jwt-key-file".to_owned());
+        return Err("has a public key, not a secret; give public keys in jwt_key_file".to_owned());
     }
     let count = lines.len();
     if count > SECRETS_MAX {

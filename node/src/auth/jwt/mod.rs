@@ -33,7 +33,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 pub use claims::Claims;
 pub(crate) use claims::items;
 use crypto::Algorithm;
-pub(crate) use keys::{Keys, secret_lines};
+pub(crate) use keys::{Keys, key_name, secret_lines};
 use ring::hmac;
 use roomcast_proto::socketio::tree::Literal;
 use roomcast_types::limits;
@@ -224,7 +224,7 @@ impl<'a> UnverifiedToken<'a> {
                 format!("its `{name}` is not a string or a 64-bit integer")
             }
             None | Some("") => {
-                format!("it has no `{name}` claim to identify its user (see jwt-identity-claim)")
+                format!("it has no `{name}` claim to identify its user (see jwt_identity_claim)")
             }
             Some(identity) if identity.len() > bytes_max => {
                 format!("its `{name}` has more than {bytes_max} bytes")
@@ -416,7 +416,7 @@ pub struct Expected {
 
 impl Expected {
     /// Checks that the claims match at least one of `all`. An empty list accepts every token.
-    fn check(all: &[Self], claims: &Claims) -> Result<(), InvalidToken> {
+    pub(crate) fn check(all: &[Self], claims: &Claims) -> Result<(), InvalidToken> {
         let has_value = |expected: &Self| claims.texts(&expected.claim).contains(&expected.value);
         if all.is_empty() || all.iter().any(has_value) {
             return Ok(());
@@ -424,7 +424,7 @@ impl Expected {
         let mut names: Vec<_> = all.iter().map(|one| format!("`{}`", one.claim)).collect();
         names.dedup();
         let why = format!(
-            "it is not meant for this server: its {} does not match the server's jwt-audience; \
+            "it is not meant for this server: its {} does not match the server's jwt_audience; \
              request a token with that audience from your provider",
             names.join(" or ")
         );

@@ -203,7 +203,7 @@ fn a_rejection_gives_the_reason_without_revealing_the_token() {
         (json!({ "jti": [7] }), "its `jti` is not a string"),
         (
             json!({ "aud": "others" }),
-            "its `aud` or `azp` does not match the server's jwt-audience",
+            "its `aud` or `azp` does not match the server's jwt_audience",
         ),
         (
             json!({ "aud": { "rooms": 1 } }),
@@ -297,7 +297,7 @@ fn a_file_with_the_wrong_kind_of_key_is_rejected_with_instructions() {
     let both = file("rsa.public.pem") + &file("p256.public.pem");
     assert_eq!(format!("{:?}", Keys::public(&both).unwrap()), "Keys(2)");
     let secrets = |text: &str| Keys::secrets(text).unwrap_err();
-    assert!(secrets(&file("rsa.public.pem")).contains("jwt-key-file"));
+    assert!(secrets(&file("rsa.public.pem")).contains("jwt_key_file"));
     assert_eq!(secrets(" \n"), "is empty");
     let short = format!("{SECRET}\n\nshort");
     assert_eq!(

@@ -21,7 +21,7 @@ const RESERVED: [char; 2] = ['/', '*'];
 pub(super) struct Binding {
     pub(super) parts: Vec<Part>,
     /// Whether the header ends with `*`.
-    is_prefix: bool,
+    pub(super) is_prefix: bool,
 }
 
 /// What matches one byte of a name. A later variant is more specific.

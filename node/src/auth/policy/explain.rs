@@ -1,4 +1,4 @@
-//! Names the lines of the policy file that allow or deny an action.
+//! Names the lines of the policy that allow or deny an action.
 
 use roomcast_types::rights::Rights;
 
@@ -50,7 +50,7 @@ impl Permissions {
         let Some(all) = self.rules(namespace) else {
             return Ok(ActionVerdict::new(
                 false,
-                "the namespace is not in the policy file",
+                "the namespace is not in the policy",
             ));
         };
         let Some(grants) = self.grants(namespace, claims)? else {

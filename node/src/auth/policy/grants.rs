@@ -256,6 +256,37 @@ impl Grants {
             .fold(Rights::default(), |rights, grant| rights.and(grant.rights))
     }
 
+    /// Returns the rights of a rule that these grants lack in one of its rooms, and whether they
+    /// allow fewer events there. `own` has only that rule.
+    pub(super) fn shortfall(&self, own: &Self, rule: &Rule) -> (Rights, bool) {
+        let rooms = own.rooms.names();
+        let rooms = rooms.map(|name| Vec::from_iter(self.matching(Room::Named(name))));
+        let prefixes = own.prefixes.names().map(|start| {
+            let wider = self.prefixes.iter().filter(|it| start.starts_with(&it.0));
+            wider.map(|(_, grant)| grant).collect()
+        });
+        let sockets = (rule.rooms == Pattern::Sockets).then(|| vec![&self.sockets]);
+        let unstated = EventLimits::default();
+        let limits = rule.limits.as_deref().unwrap_or(&unstated);
+        let sending = match rule.rights.contains(Rights::PUBLISH) {
+            true => Rights::PUBLISH,
+            false => Rights::SIGNAL,
+        };
+        let (mut lacking, mut is_narrower) = (Rights::default(), false);
+        for grants in rooms.chain(prefixes).chain(sockets) {
+            let rights = (grants.iter()).fold(Rights::default(), |all, it| all.and(it.rights));
+            lacking = lacking.and(missing(rule.rights, rights));
+            let mut rules = grants.iter().flat_map(|grant| {
+                let limited = grant.limited.iter().map(|(rights, it)| (*rights, &**it));
+                limited.chain([(grant.unlimited, &unstated)])
+            });
+            is_narrower |= rule.rights.may_send()
+                && rights.allow(sending)
+                && !rules.any(|(rights, it)| rights.allow(sending) && it.includes(limits));
+        }
+        (lacking, is_narrower)
+    }
+
     /// Checks that one rule, or the `rooms` claim, allows all properties of an event.
     pub(crate) fn check_publish(
         &self,
@@ -337,6 +368,16 @@ impl Grants {
             .chain(prefixes)
             .chain(sockets.map(|rights| (SOCKET_PATTERN.to_owned(), rights)))
     }
+}
+
+/// Returns those of the `wanted` rights that `held` does not allow.
+fn missing(wanted: Rights, held: Rights) -> Rights {
+    if held.allow(wanted) {
+        return Rights::default();
+    }
+    let names = wanted.to_string();
+    let each = names.split(' ').map(Rights::parse_known);
+    (each.filter(|right| !held.allow(*right))).fold(Rights::default(), Rights::and)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::pattern::Part;
 use super::rule::{Conditions, Rule};
-use super::{Permissions, Rights, Section};
+use super::{Permissions, Rights, Section, retain};
 
 /// The problem, worded to follow the file's name, and the expected form.
 pub(super) type Mistake = (String, &'static str);
@@ -50,6 +50,7 @@ impl Permissions {
             }
             for rule in rules.all() {
                 all.extend(of_room(rule));
+                all.extend(retain::of_reach(rule, rules));
                 let events = rule.limits.iter().flat_map(|it| it.names.iter().flatten());
                 let texts = values(&rule.when).chain(events);
                 all.extend(texts.filter_map(|text| of_literal(text, rule.line)));

@@ -1,4 +1,4 @@
-//! The policy file, which says what clients of the built-in handler may do in which rooms.
+//! The document's policy, which says what clients of the built-in handler may do in which rooms.
 //!
 //! Everything that is not listed is forbidden. Restrictions on connecting hold for every handler.
 //!
@@ -12,7 +12,7 @@
 //! "lobby"        = "join history"
 //! ```
 //!
-//! - `parse`: reads the file into [`Permissions`].
+//! - `parse`: reads the document's tables into [`Permissions`].
 //! - `section`: which section applies to a namespace, and whom it admits.
 //! - `binding`: a header that binds its namespaces to claims.
 //! - `rule`: one rule, with its conditions and its limits on events.
@@ -23,28 +23,30 @@
 //! - `explain`: names the rules that allow or deny an action.
 //! - `mistakes`: rejects a policy that does not mean what it seems to.
 //! - `near_miss`: finds restrictions that a typing mistake has turned into something else.
-//! - `canonical`: the form in which nodes compare their policies.
+//! - `retain`: turns a line's `retain` into a rule for the retention of rooms.
+//! - `changes`: names the lines in which two policies differ.
+//! - `losses`: names the rights that one client loses through another policy.
 
 mod binding;
-mod canonical;
+mod changes;
 mod explain;
 mod grants;
+mod losses;
 mod mistakes;
 mod near_miss;
 mod ownership;
 mod parse;
 mod pattern;
+mod retain;
 mod rooms_claim;
 mod rule;
 mod section;
-
-use std::path::Path;
 
 pub(crate) use explain::Action;
 pub(crate) use grants::{Grants, TooMany};
 pub(crate) use mistakes::has_placeholder;
 pub(crate) use pattern::Room;
-use roomcast_platform::files::text;
+pub(crate) use retain::Retained;
 pub(crate) use roomcast_types::rights::Rights;
 use rooms_claim::RoomsClaim;
 pub(crate) use rule::{EventFacts, EventLimits, SIZE_FORM, Violation, check_event_name};
@@ -53,29 +55,43 @@ use section::Section;
 use crate::auth::jwt::Claims;
 
 /// The error message for an excluded client. It does not reveal the policy's conditions.
-pub(crate) const EXCLUDED: &str = "the policy file does not admit this client to this namespace";
+pub(crate) const EXCLUDED: &str = "the policy does not admit this client to this namespace";
 
-/// A parsed policy file.
+/// A parsed policy.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Permissions {
     sections: Vec<Section>,
+    retained: Vec<Retained>,
 }
 
 impl Permissions {
-    /// Reads and parses a policy file, and rejects its mistakes. Blocks.
+    /// Parses the policy in a document, and ignores the document's other keys.
     ///
     /// # Errors
-    /// A description of the problem, worded to follow the file's name.
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
-        Self::parse(&text::read(path)?)?.checked()
+    /// A description of the first problem and its line, worded to follow the file's name.
+    pub(crate) fn of_document(text: &str) -> Result<Self, String> {
+        parse::tables(text, Self::is_namespace_key)
     }
 
-    /// Parses the text of a policy file.
-    ///
-    /// # Errors
-    /// A description of the first problem and its location.
+    /// Whether a top-level key of a document belongs to the policy.
+    pub(crate) fn is_namespace_key(key: &str) -> bool {
+        key.starts_with(['/', '*'])
+    }
+
+    /// Parses a text that has only a policy.
+    #[cfg(test)]
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        parse::file(text)
+        parse::tables(text, |_| true)
+    }
+
+    /// Whether the policy lists no namespace.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sections.is_empty()
+    }
+
+    /// Returns the rules of all `retain` keys. No two have the same namespaces and rooms.
+    pub(crate) fn retentions(&self) -> Vec<Retained> {
+        self.retained.clone()
     }
 
     /// Whether a namespace is listed, by name or by pattern.
@@ -155,7 +171,7 @@ impl Permissions {
         missing
     }
 
-    /// Returns the namespace names and patterns as written in the file.
+    /// Returns the namespace names and patterns as written in the document.
     pub(crate) fn namespaces(&self) -> impl Iterator<Item = &str> {
         self.sections.iter().map(|it| it.header.as_str())
     }

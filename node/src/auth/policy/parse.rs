@@ -1,4 +1,4 @@
-//! Parses the policy file. Each rule and each error knows its line.
+//! Parses the policy. Each rule and each error knows its line.
 
 use std::sync::Arc;
 
@@ -8,12 +8,12 @@ use roomcast_types::units;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::Permissions;
 use super::binding::Binding;
 use super::near_miss::resembled_key;
 use super::pattern::Pattern;
 use super::rule::{ClientRule, Condition, Conditions, EVENTS_FORM, EventLimits, Rule, SIZE_FORM};
 use super::section::Section;
+use super::{Permissions, retain};
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
@@ -27,6 +27,8 @@ const RULE_FORM: &str = "needs a quoted list of rights, for example \"join publi
     room; only the key `connect` restricts the namespace";
 const CLIENT_RULE_FORM: &str = "needs true, false, a condition such as \
     { when = { role = \"admin\" } }, or a list of conditions, and takes no other key than `when`";
+const RETAIN_FORM: &str =
+    "needs a quoted rule in `retain`, for example \"30d\", \"last:1\" or \"30d/last:100\"";
 
 type Item<'a> = Spanned<DeValue<'a>>;
 
@@ -43,14 +45,16 @@ impl Lines {
     }
 }
 
-pub(super) fn file(text: &str) -> Result<Permissions, String> {
+/// Parses the top-level tables whose names `is_wanted` accepts.
+pub(super) fn tables(text: &str, is_wanted: fn(&str) -> bool) -> Result<Permissions, String> {
     let lines = Lines(text.match_indices('\n').map(|(at, _)| at).collect());
     let table = DeTable::parse(text).map_err(|error| {
         let line = lines.at(error.span().map_or(0, |span| span.start));
         format!("is not valid TOML: {} (line {line})", error.message())
     })?;
     let mut sections = Vec::new();
-    for (name, rules) in table.get_ref() {
+    let all = table.get_ref().iter();
+    for (name, rules) in all.filter(|(name, _)| is_wanted(name.get_ref())) {
         let (line, name) = (lines.of(name), name.get_ref());
         let mut section = empty_section(name, line, &sections).map_err(|problem| {
             format!("has the namespace `{name}`, which {problem} (line {line})")
@@ -64,10 +68,8 @@ pub(super) fn file(text: &str) -> Result<Permissions, String> {
         fill(&mut section, rules, &lines).map_err(|problem| format!("{name}: {problem}"))?;
         sections.push(section);
     }
-    if sections.is_empty() {
-        return Err("has no namespace, so it would reject every client".to_owned());
-    }
-    Ok(Permissions { sections })
+    let retained = retain::collect(&sections)?;
+    Ok(Permissions { sections, retained })
 }
 
 fn empty_section(name: &str, line: usize, others: &[Section]) -> Result<Section, String> {
@@ -114,6 +116,7 @@ fn fill(all: &mut Section, table: &DeTable<'_>, lines: &Lines) -> Result<(), Str
         let patterns = rule.rooms.implied().into_iter();
         implied.extend(patterns.map(|rooms| Rule {
             rooms,
+            retain: None,
             ..rule.clone()
         }));
     }
@@ -121,7 +124,7 @@ fn fill(all: &mut Section, table: &DeTable<'_>, lines: &Lines) -> Result<(), Str
     Ok(())
 }
 
-fn located(key: &str, problem: &str, line: usize) -> String {
+pub(super) fn located(key: &str, problem: &str, line: usize) -> String {
     format!("`{key}` {problem} (line {line})")
 }
 
@@ -203,12 +206,14 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
     })?;
     rooms.check_rights(rights)?;
     let (mut when, mut limits) = (Conditions::default(), EventLimits::default());
+    let mut retain = None;
     for (name, item) in value.as_table().into_iter().flatten() {
         match &**name.get_ref() {
             "allow" => {}
             "when" => when = Conditions(conditions("", item)?),
             "events" => limits.names = Some(event_names(item)?),
             "bytes_max" => limits.bytes_max = Some(size(item.get_ref()).ok_or(SIZE_FORM)?),
+            "retain" => retain = Some(item.get_ref().as_str().ok_or(RETAIN_FORM)?.to_owned()),
             // A rule that spells out a default equals the rule without that key.
             "except" => {
                 let is_allowed = item.get_ref().as_bool();
@@ -223,7 +228,7 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
             name => {
                 return Err(format!(
                     "has the unknown key `{name}`; expected: allow, when, events, bytes_max, \
-                     except, volatile"
+                     except, volatile, retain"
                 ));
             }
         }
@@ -241,6 +246,7 @@ fn rule(key: &str, value: &DeValue<'_>, line: usize) -> Result<Rule, String> {
         rights,
         when,
         limits,
+        retain,
     })
 }
 

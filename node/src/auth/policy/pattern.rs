@@ -1,4 +1,4 @@
-//! The room patterns of the policy file, and their expansion with a client's claims.
+//! The room patterns of the policy, and their expansion with a client's claims.
 
 use std::ops::Range;
 

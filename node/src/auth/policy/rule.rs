@@ -1,4 +1,4 @@
-//! One rule of the policy file: whom it applies to, and which events it lets them publish.
+//! One rule of the policy: whom it applies to, and which events it lets them publish.
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +34,8 @@ pub(super) struct Rule {
     pub(super) when: Conditions,
     /// Restricts `publish` and `signal`, whether this rule grants them or a token does.
     pub(super) limits: Option<Arc<EventLimits>>,
+    /// How long the rooms retain their events, as written. The conditions do not affect it.
+    pub(super) retain: Option<String>,
 }
 
 /// Says which clients may connect, or may be durable subscribers.
@@ -171,6 +173,18 @@ impl EventLimits {
         }
     }
 
+    /// Whether these limits allow every event that `other` allows.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        let has = |own: &[String], name: &String| own.iter().any(|it| fits(it, name));
+        let has_names = self.names.as_ref().is_none_or(|own| {
+            (other.names.as_ref()).is_some_and(|names| names.iter().all(|name| has(own, name)))
+        });
+        has_names
+            && self.bytes_max.unwrap_or(usize::MAX) >= other.bytes_max.unwrap_or(usize::MAX)
+            && (self.except == Some(true) || other.except != Some(true))
+            && (self.volatile != Some(false) || other.volatile == Some(false))
+    }
+
     /// Checks that `rights`, within these limits, allow an event.
     pub(super) fn check(&self, rights: Rights, event: EventFacts<'_>) -> Result<(), Violation> {
         if !rights.may_send() {
@@ -192,10 +206,7 @@ impl EventLimits {
         event: EventFacts<'_>,
     ) -> Result<(), Violation> {
         let EventFacts { name, bytes, .. } = event;
-        let fits = |pattern: &String| match pattern.strip_suffix('*') {
-            Some(prefix) => name.starts_with(prefix),
-            None => name == pattern,
-        };
+        let fits = |pattern: &String| fits(pattern, name);
         match (
             self.names.as_ref().filter(|_| own.names.is_none()),
             self.volatile.filter(|_| own.volatile.is_none()),
@@ -206,6 +217,14 @@ impl EventLimits {
             (.., Some(max)) if bytes > max => Err(Violation::Size(max)),
             _ => Ok(()),
         }
+    }
+}
+
+/// Whether an event's name equals a pattern, or begins with the text before its `*`.
+fn fits(pattern: &str, name: &str) -> bool {
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Selects the section of the policy file that applies to a namespace, and decides whom it admits.
+//! Selects the section of the policy that applies to a namespace, and decides whom it admits.
 
 use roomcast_types::namespace_pattern::NamespacePattern;
 

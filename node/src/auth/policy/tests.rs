@@ -146,7 +146,6 @@ fn a_token_that_expands_to_too_many_rooms_is_rejected() {
 #[test]
 fn each_invalid_policy_file_is_rejected_with_the_location_and_the_reason() {
     for (file, wrong) in [
-        ("", "has no namespace"),
         ("[\"/\"", "is not valid TOML"),
         (
             "lobby = \"join\"",

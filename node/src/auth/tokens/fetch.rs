@@ -27,7 +27,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Client {
     http: https::Client,
-    config: JwtSettings,
 }
 
 /// The relevant fields of a provider's discovery document.
@@ -46,16 +45,18 @@ impl Client {
             needs_tls |= url.map_or(issuer.starts_with("https:"), uses_tls);
         }
         let http = https::Client::new(needs_tls, ca_file, Proxies::from_env(), CONNECT_TIMEOUT)?;
-        Ok(Self {
-            http,
-            config: config.clone(),
-        })
+        Ok(Self { http })
     }
 
-    /// Fetches the keys of an issuer. Also returns the key set's JSON.
-    pub(super) async fn keys(&self, issuer: &str) -> Result<(Keys, String), String> {
-        let url = match self.config.jwks_url(issuer) {
-            Some(url) => url.clone(),
+    /// Fetches the keys of an issuer, by discovery unless their URL is given. Also returns the key
+    /// set's JSON.
+    pub(super) async fn keys(
+        &self,
+        issuer: &str,
+        url: Option<Uri>,
+    ) -> Result<(Keys, String), String> {
+        let url = match url {
+            Some(url) => url,
             None => {
                 let base = issuer.strip_suffix('/').unwrap_or(issuer);
                 let url = checked_url(&format!("{base}{DISCOVERY_PATH}"), issuer)?;
@@ -116,8 +117,8 @@ pub(super) fn find_jwks_uri(configuration: &str, issuer: &str) -> Result<String,
     if document.issuer != issuer {
         let name = quoted(&document.issuer);
         return Err(format!(
-            "the provider's issuer is {name}: use exactly that value in jwt-issuers, and set \
-             jwt-jwks-urls if discovery does not work at that address"
+            "the provider's issuer is {name}: use exactly that value in jwt_issuers, and set \
+             jwt_jwks_urls if discovery does not work at that address"
         ));
     }
     Ok(document.jwks_uri)

@@ -35,7 +35,7 @@ impl IdentityPrefixes {
             let mut longer = self.0.values().filter(|other| other.len() > prefix.len());
             if longer.any(|other| name.starts_with(other)) {
                 return Err(InvalidToken::invalid(format!(
-                    "its `{claim}` begins like a user of another issuer (see jwt-identity-prefixes)"
+                    "its `{claim}` begins like a user of another issuer (see jwt_identity_prefixes)"
                 )));
             }
             if claim == identity_claim && name.len() > IDENTITY_BYTES_MAX {

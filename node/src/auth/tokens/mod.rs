@@ -2,19 +2,23 @@
 //!
 //! - `provider`: keeps an OpenID provider's keys up to date.
 //! - `settings`: the sources of keys, and the required claims.
-//! - `key_files`: reads the files with secrets and public keys.
-//! - `fetch`: fetches those keys over HTTP.
+//! - `fetch`: fetches a provider's keys over HTTP.
 //! - `copies`: copies of those keys, for use while the provider is unreachable.
 //! - `identities`: keeps the users of different providers apart.
 //! - `times`: keeps tokens from escaping a revocation through their times.
+//! - `outdated`: whether a later document still accepts a verified token.
+//! - `key_uses`: counts the accepted tokens of each key.
+//! - `secret_file`: reads a file of secrets, for the commands that sign tokens.
 //!
 //! [`TokenVerifier`] only establishes that a token is authentic. The policy decides what it allows.
 
 mod copies;
 mod fetch;
 mod identities;
-mod key_files;
+mod key_uses;
+mod outdated;
 mod provider;
+mod secret_file;
 mod settings;
 mod times;
 
@@ -23,49 +27,47 @@ mod tests;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Weak};
 
 pub(crate) use copies::{FoundCopies, KeyCopy, KeyStore};
 use fetch::Client;
 use http::header::{AUTHORIZATION, COOKIE};
 pub(crate) use identities::IdentityPrefixes;
-pub(crate) use key_files::{check_key_file, jwt_public_keys, jwt_secrets, jwt_signing_secret};
+use key_uses::KeyUses;
+pub(crate) use outdated::Outdated;
 use parking_lot::Mutex;
 use provider::Provider;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use roomcast_engine::Handshake;
 use roomcast_platform::clock::unix_time;
-use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_platform::shutdown::Tasks;
+pub(crate) use secret_file::{jwt_secrets, jwt_signing_secret};
 use serde_json::Value;
 pub(crate) use settings::TokenCookie;
 pub(crate) use settings::{JwksUrl, JwtSettings, is_safe_source};
 use times::TokenTimes;
 
 use crate::auth::jwt::{
-    Expected, InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
+    InvalidToken, Keys, LEEWAY_S, SignatureCheck, UnverifiedToken, VerifiedToken,
 };
 
 const NO_SECRET: &str =
-    "it is signed with a secret (HS256), but this server has no jwt-secret-file";
-const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt-issuers";
+    "it is signed with a secret (HS256), but this server has no jwt_secret_file";
+const NO_ISSUER: &str = "its issuer (`iss`) is not in this server's jwt_issuers";
 const ROOT_CERTIFICATES_HINT: &str =
     "install ca-certificates, or set outgoing-ca-file to a file of root certificates";
 const BAD_SIGNATURE: &str = "its signature matches no key of this server";
 
-/// Verifies clients' tokens against the configured secrets, public keys and providers.
+/// Verifies clients' tokens under one set of settings. Other settings get another verifier, so its
+/// cache never accepts a token that they reject.
 #[derive(Debug)]
 pub(crate) struct TokenVerifier {
-    secrets: Option<Watched<Keys>>,
-    public: Option<Watched<Keys>>,
+    settings: Arc<JwtSettings>,
     providers: Vec<Arc<Provider>>,
-    audience: Vec<Expected>,
-    identity_claim: String,
-    identity_prefixes: IdentityPrefixes,
-    times: TokenTimes,
-    cookie: Option<TokenCookie>,
+    times: Arc<TokenTimes>,
+    key_uses: Arc<KeyUses>,
     cache: TokenCache,
 }
 
@@ -96,51 +98,67 @@ impl TokenVerifier {
         self.cache.0.lock().bytes_max = bytes as usize;
     }
 
-    /// Reads the key files. Blocks.
+    /// Creates the successor of `previous`. A provider with the same issuer and URL keeps its keys
+    /// and its task. Blocks only for another provider, to read the root certificates.
     ///
     /// # Errors
-    /// If a file is invalid, or if this machine has no root certificates to reach a provider.
-    pub(crate) fn open(config: &JwtSettings, ca_file: Option<&Path>) -> Result<Arc<Self>, String> {
-        let providers = match config.issuers.is_empty() {
-            true => Vec::new(),
-            false => {
-                let client = Client::new(config, ca_file);
-                let client =
-                    Arc::new(client.map_err(|error| {
-                        format!("jwt-issuers: {error}; {ROOT_CERTIFICATES_HINT}")
-                    })?);
-                let provider = |issuer: &String| Provider::new(issuer, Arc::clone(&client));
-                config.issuers.iter().map(provider).collect()
+    /// If this machine has no root certificates to reach a provider.
+    pub(crate) fn new(
+        settings: &JwtSettings,
+        ca_file: Option<&Path>,
+        previous: Option<&Self>,
+    ) -> Result<Self, String> {
+        let (mut providers, mut client) = (Vec::new(), None);
+        for issuer in &settings.issuers {
+            let url = settings.jwks_url(issuer);
+            let previous = previous.filter(|it| it.settings.jwks_url(issuer) == url);
+            if let Some(kept) = previous.and_then(|it| it.provider(Some(issuer))) {
+                providers.push(Arc::clone(kept));
+                continue;
             }
-        };
-        Ok(Arc::new(Self {
-            secrets: watch_keys("jwt-secret-file", config.secret_file.as_ref(), jwt_secrets)?,
-            public: watch_keys("jwt-key-file", config.key_file.as_ref(), jwt_public_keys)?,
+            let shared = match client.take() {
+                Some(shared) => shared,
+                None => Client::new(settings, ca_file)
+                    .map(Arc::new)
+                    .map_err(|error| format!("jwt_issuers: {error}; {ROOT_CERTIFICATES_HINT}"))?,
+            };
+            providers.push(Provider::new(issuer, url.cloned(), Arc::clone(&shared)));
+            client = Some(shared);
+        }
+        Ok(Self {
+            settings: Arc::new(settings.clone()),
             providers,
-            audience: config.audience.clone(),
-            identity_claim: config.identity_claim.clone(),
-            identity_prefixes: config.identity_prefixes.clone(),
-            times: TokenTimes::new(config.lifetime_max),
-            cookie: config.cookie.clone(),
+            times: previous.map_or_else(Arc::default, |it| Arc::clone(&it.times)),
+            key_uses: previous.map_or_else(Arc::default, |it| Arc::clone(&it.key_uses)),
             cache: TokenCache::default(),
-        }))
+        })
     }
 
-    /// Starts the tasks that reload the key files and fetch the providers' keys. A provider's
-    /// tokens cannot be verified before this call.
-    pub(crate) fn start(self: &Arc<Self>, store: Arc<dyn KeyStore>, tasks: &Tasks) {
-        for file in [&self.secrets, &self.public].into_iter().flatten() {
-            let (file, stop) = (file.clone(), tasks.token());
-            tasks.spawn(async move { file.watch(stop, |_| ()).await });
-        }
+    /// Starts fetching the keys of the new providers. Their tokens wait for this call.
+    pub(crate) fn start(&self, store: &Arc<dyn KeyStore>, tasks: &Tasks) {
+        KeyUses::announce(&self.settings);
         for provider in &self.providers {
-            tasks.spawn(Arc::clone(provider).run(Arc::clone(&store), tasks.token()));
+            provider.start(store, tasks);
         }
+    }
+
+    /// Stops fetching the keys of the providers that `successor` has not taken over.
+    pub(crate) fn retire(&self, successor: Option<&Self>) {
+        let kept = successor.map_or(&[][..], |it| &it.providers);
+        for provider in &self.providers {
+            if !kept.iter().any(|it| Arc::ptr_eq(it, provider)) {
+                provider.retire();
+            }
+        }
+    }
+
+    pub(crate) fn settings(&self) -> &Arc<JwtSettings> {
+        &self.settings
     }
 
     /// The claim that identifies a token's user.
     pub(crate) fn identity_claim(&self) -> &str {
-        &self.identity_claim
+        &self.settings.identity_claim
     }
 
     /// Fails while this node is still searching for the first keys of a provider.
@@ -165,14 +183,17 @@ impl TokenVerifier {
         auth: &Value,
         handshake: &Handshake,
     ) -> Result<Option<String>, VerifyError> {
-        find_in_request(auth, handshake, self.cookie.as_ref())
+        find_in_request(auth, handshake, self.settings.cookie.as_ref())
     }
 
     /// Verifies a token's signature, times and audience. May wait for the provider's keys.
     pub(crate) async fn verify(&self, token: &str) -> Result<Arc<VerifiedToken>, VerifyError> {
         let checked = self.verify_at(token, unix_time().as_secs()).await;
         let outcome = match &checked {
-            Ok(_) => "verified",
+            Ok(token) => {
+                self.key_uses.count(token.signer, &self.settings);
+                "verified"
+            }
             Err(VerifyError::Rejected { code, .. }) => *code,
             Err(VerifyError::Unavailable) => "later",
         };
@@ -196,13 +217,9 @@ impl TokenVerifier {
 
     /// Whether the key with this fingerprint is known to be missing from its source.
     pub(crate) fn lacks_key(&self, signer: u64, provider: Option<&str>) -> bool {
-        let is_in = |file: &Watched<Keys>| file.get().contains(signer);
-        if self.secrets.as_ref().is_some_and(is_in) {
-            return false;
-        }
-        match self.provider(provider) {
+        match self.provider(self.settings.provider_of(signer, provider)) {
             Some(provider) => !provider.may_have_key(signer),
-            None => !self.public.as_ref().is_some_and(is_in),
+            None => self.settings.lacks_source(signer, None),
         }
     }
 
@@ -219,9 +236,9 @@ impl TokenVerifier {
             return Ok(verified);
         }
         let token = UnverifiedToken::read(text)?.identified_by(self.identity_claim());
-        token.check(&self.audience, now_s)?;
+        token.check(&self.settings.audience, now_s)?;
         let (mut verified, keys) = self.verify_signature(text, token).await?;
-        self.times.admit(&mut verified, now_s)?;
+        (self.times).admit(&mut verified, self.settings.lifetime_max, now_s)?;
         let verified = Arc::new(verified);
         let entry = (Arc::clone(&verified), Arc::downgrade(&keys));
         let bytes = CACHE_ENTRY_BYTES + verified.claims.bytes();
@@ -237,23 +254,23 @@ impl TokenVerifier {
         text: &str,
         token: UnverifiedToken<'_>,
     ) -> Result<(VerifiedToken, Arc<Keys>), VerifyError> {
-        let file = if token.uses_secret() {
-            let secrets = self.secrets.as_ref();
+        let keys = if token.uses_secret() {
+            let secrets = self.settings.secrets.as_ref();
             secrets.ok_or_else(|| InvalidToken::invalid(NO_SECRET))?
         } else {
             if let Some(provider) = self.provider(token.issuer()) {
                 drop(token);
                 let claim = self.identity_claim();
                 let (mut verified, keys) = provider.verify_signature(text, claim).await?;
-                (self.identity_prefixes).apply(provider.issuer(), claim, &mut verified)?;
+                let prefixes = &self.settings.identity_prefixes;
+                prefixes.apply(provider.issuer(), claim, &mut verified)?;
                 return Ok((verified, keys));
             }
-            let public = self.public.as_ref();
+            let public = self.settings.public.as_ref();
             public.ok_or_else(|| self.rejection(&token, NO_ISSUER))?
         };
-        let keys = file.get();
-        match token.verify_signature(&keys) {
-            SignatureCheck::Valid(verified) => Ok((verified, keys)),
+        match token.verify_signature(keys) {
+            SignatureCheck::Valid(verified) => Ok((verified, Arc::clone(keys))),
             SignatureCheck::Invalid => Err(self.rejection(&token, BAD_SIGNATURE).into()),
             SignatureCheck::UnknownKey => {
                 let error = self.rejection(&token, BAD_SIGNATURE);
@@ -279,23 +296,6 @@ impl TokenVerifier {
             None => InvalidToken::invalid(why),
         }
     }
-}
-
-type ReadKeys = fn(&Path) -> Result<Keys, (String, String)>;
-
-/// Opens a key file for reloading, if one is configured.
-fn watch_keys(
-    key: &'static str,
-    path: Option<&PathBuf>,
-    read: ReadKeys,
-) -> Result<Option<Watched<Keys>>, String> {
-    let Some(path) = path.cloned() else {
-        return Ok(None);
-    };
-    let paths = vec![path.clone()];
-    let read =
-        move || read(&path).map_err(|(wrong, right)| format!("{key} {wrong}; expected: {right}"));
-    Watched::open(key, paths, read).map(Some)
 }
 
 /// The handshake header that names the cookies which the client port has removed.
@@ -407,7 +407,7 @@ fn origin_forbidden() -> VerifyError {
     VerifyError::Rejected {
         code: ORIGIN_FORBIDDEN,
         message: "a page of another origin may not use this cookie: list the origin in the \
-            server's cors-origins, or give the token as `auth`; a page of the same origin needs a \
+            server's cors_origins, or give the token as `auth`; a page of the same origin needs a \
             proxy that preserves the Host header"
             .to_owned(),
     }

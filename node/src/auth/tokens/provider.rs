@@ -9,12 +9,15 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use http::Uri;
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::logging::LogThrottle;
 use roomcast_platform::metrics;
+use roomcast_platform::shutdown::Tasks;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -55,6 +58,9 @@ pub(super) struct Provider {
     state: watch::Sender<KeyState>,
     /// Notified when a caller needs newer keys.
     refresh_wanted: Notify,
+    is_started: AtomicBool,
+    /// Cancelled when the document no longer has this provider.
+    retired: CancellationToken,
 }
 
 /// The result of the latest fetches.
@@ -83,11 +89,11 @@ impl fmt::Debug for Provider {
 }
 
 impl Provider {
-    pub(super) fn new(issuer: &str, client: Arc<Client>) -> Arc<Self> {
+    pub(super) fn new(issuer: &str, url: Option<Uri>, client: Arc<Client>) -> Arc<Self> {
         let own = issuer.to_owned();
         Self::fetching(issuer, move || {
-            let (client, issuer) = (Arc::clone(&client), own.clone());
-            Box::pin(async move { client.keys(&issuer).await })
+            let (client, issuer, url) = (Arc::clone(&client), own.clone(), url.clone());
+            Box::pin(async move { client.keys(&issuer, url).await })
         })
     }
 
@@ -100,6 +106,8 @@ impl Provider {
             fetch: Box::new(fetch),
             state: watch::Sender::new(KeyState::default()),
             refresh_wanted: Notify::new(),
+            is_started: AtomicBool::new(false),
+            retired: CancellationToken::new(),
         })
     }
 
@@ -192,6 +200,23 @@ impl Provider {
                 "timed out waiting for the provider's keys"
             );
         }
+    }
+
+    /// Starts the task that fetches the keys, unless it has been started before.
+    pub(super) fn start(self: &Arc<Self>, store: &Arc<dyn KeyStore>, tasks: &Tasks) {
+        if !self.is_started.swap(true, Ordering::Relaxed) {
+            let run = Arc::clone(self).run(Arc::clone(store), tasks.token());
+            tasks.spawn(self.retired.clone().run_until_cancelled_owned(run));
+        }
+    }
+
+    /// Ends the task permanently, and clears the provider's alerts.
+    pub(super) fn retire(&self) {
+        self.retired.cancel();
+        metrics::provider_keys(self.issuer.clone()).set(0);
+        metrics::provider_unreachable(self.issuer.clone()).set(0);
+        // Tokens that wait for a fetch continue at once.
+        self.state.send_modify(|state| state.fetch_count += 1);
     }
 
     /// Fetches keys periodically until `stop` is cancelled.

@@ -1,14 +1,15 @@
-//! The settings for verifying client tokens. `config::jwt` reads them.
+//! The settings for verifying client tokens. They are part of the document.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Uri;
 use roomcast_platform::https::{is_http, is_loopback, redacted, uses_tls};
+use roomcast_types::limits;
 
 use super::IdentityPrefixes;
-use crate::auth::jwt::Expected;
+use crate::auth::jwt::{Expected, Keys, SUBJECT};
 
 /// The sources of verification keys for client tokens, and the claims that tokens must have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,20 +24,37 @@ pub(crate) struct JwtSettings {
     pub(crate) identity_prefixes: IdentityPrefixes,
     /// The accepted audiences. A token must match one of them, unless the list is empty.
     pub(crate) audience: Vec<Expected>,
-    /// The file with the secrets that the application's server signs tokens with.
-    pub(crate) secret_file: Option<PathBuf>,
-    /// The file with public keys that verify tokens.
-    pub(crate) key_file: Option<PathBuf>,
+    /// The secrets that the application's server signs tokens with.
+    pub(crate) secrets: Option<Arc<Keys>>,
+    /// The public keys that verify tokens.
+    pub(crate) public: Option<Arc<Keys>>,
     /// The cookie that may carry a token.
     pub(crate) cookie: Option<TokenCookie>,
     /// The longest lifetime of a token, and thus the duration of a revocation.
     pub(crate) lifetime_max: Duration,
 }
 
+/// The settings of an empty document, which disable tokens.
+impl Default for JwtSettings {
+    fn default() -> Self {
+        Self {
+            issuers: Vec::new(),
+            jwks_urls: Vec::new(),
+            identity_claim: SUBJECT.to_owned(),
+            identity_prefixes: IdentityPrefixes::default(),
+            audience: Vec::new(),
+            secrets: None,
+            public: None,
+            cookie: None,
+            lifetime_max: limits::REVOCATION_KEPT,
+        }
+    }
+}
+
 impl JwtSettings {
     /// Whether any source of keys is configured. Without one, tokens are disabled.
     pub(crate) fn is_given(&self) -> bool {
-        !self.issuers.is_empty() || self.secret_file.is_some() || self.key_file.is_some()
+        !self.issuers.is_empty() || self.secrets.is_some() || self.public.is_some()
     }
 
     /// The URL that replaces OpenID discovery for an issuer.

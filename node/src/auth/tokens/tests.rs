@@ -3,35 +3,54 @@
 mod cache;
 mod removed_keys;
 mod source;
+mod successors;
 
 use serde_json::json;
 
 use super::copies::MemoryStore;
 use super::*;
-use crate::auth::jwt::testing::{NOW_S, SECRET, claims, file, path, token, token_by_secret};
+use crate::auth::jwt::Expected;
+use crate::auth::jwt::testing::{NOW_S, SECRET, claims, file, token, token_by_secret};
 use crate::auth::tokens::fetch::find_jwks_uri;
 
 const ISSUER: &str = "https://a.example/";
 
 fn config() -> JwtSettings {
-    crate::config::ServeConfig::defaults().jwt
+    JwtSettings::default()
+}
+
+fn secrets(text: &str) -> Option<Arc<Keys>> {
+    Some(Arc::new(Keys::secrets(text).unwrap()))
+}
+
+fn public(text: &str) -> Option<Arc<Keys>> {
+    Some(Arc::new(Keys::public(text).unwrap()))
 }
 
 impl TokenVerifier {
-    /// Creates a verifier that uses only a file of secrets.
-    pub(crate) fn from_secrets(path: &Path) -> Result<Arc<Self>, String> {
-        let mut config = config();
-        config.secret_file = Some(path.to_owned());
-        Self::open(&config, None)
-    }
-
-    pub(crate) fn reload_secrets(&self) {
-        assert!(self.secrets.iter().all(Watched::reload_now));
+    /// Creates a verifier that uses only these secrets.
+    pub(crate) fn from_secrets(text: &str) -> Arc<Self> {
+        open(&JwtSettings {
+            secrets: secrets(text),
+            ..config()
+        })
     }
 }
 
-fn open(config: &JwtSettings) -> Result<Arc<TokenVerifier>, String> {
-    TokenVerifier::open(config, None)
+fn open(config: &JwtSettings) -> Arc<TokenVerifier> {
+    Arc::new(TokenVerifier::new(config, None, None).unwrap())
+}
+
+fn open_with(config: &JwtSettings, provider: Arc<Provider>) -> Arc<TokenVerifier> {
+    let mut tokens = TokenVerifier::new(config, None, None).unwrap();
+    let issuers = &mut Arc::make_mut(&mut tokens.settings).issuers;
+    issuers.push(provider.issuer().to_owned());
+    tokens.providers.push(provider);
+    Arc::new(tokens)
+}
+
+fn store() -> Arc<dyn KeyStore> {
+    Arc::new(MemoryStore::default())
 }
 
 /// Creates a verifier whose provider responds immediately with these keys.
@@ -40,14 +59,12 @@ fn with_provider(
     issuer: &str,
     keys: impl Into<String>,
 ) -> Arc<TokenVerifier> {
-    let mut tokens = open(config).unwrap();
     let keys = keys.into();
     let provider = Provider::fetching(issuer, move || {
         let keys = Keys::set(&keys).map(|parsed| (parsed, keys.clone()));
         Box::pin(async { keys })
     });
-    Arc::get_mut(&mut tokens).unwrap().providers.push(provider);
-    tokens
+    open_with(config, provider)
 }
 
 async fn refusal(tokens: &TokenVerifier, text: &str) -> String {
@@ -78,7 +95,7 @@ async fn tokens_of_known_providers_verify() {
         };
         let tokens = with_provider(&config, issuer, known["keys"].to_string());
         let tasks = Tasks::new();
-        tokens.start(Arc::new(MemoryStore::default()), &tasks);
+        tokens.start(&store(), &tasks);
 
         let key = if name == "supabase" { "p256" } else { "rsa" };
         let text = token(&known["header"], &claims(known["claims"].clone()), key);
@@ -88,23 +105,21 @@ async fn tokens_of_known_providers_verify() {
         let mut other = claims(known["claims"].clone());
         other[claim] = "another".into();
         let refused = refusal(&tokens, &token(&known["header"], &other, key)).await;
-        assert!(refused.contains("jwt-audience"), "{name}: {refused}");
+        assert!(refused.contains("jwt_audience"), "{name}: {refused}");
         tasks.stop();
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_token_is_checked_only_against_keys_for_its_issuer_and_algorithm() {
-    let secrets = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(secrets.path(), SECRET).unwrap();
     let config = JwtSettings {
-        secret_file: Some(secrets.path().to_owned()),
-        key_file: Some(path("p256.public.pem")),
+        secrets: secrets(SECRET),
+        public: public(&file("p256.public.pem")),
         ..config()
     };
     let tokens = with_provider(&config, ISSUER, file("set.json"));
     let tasks = Tasks::new();
-    tokens.start(Arc::new(MemoryStore::default()), &tasks);
+    tokens.start(&store(), &tasks);
     let signed = |algorithm: &str, issuer: Value, key: &str| {
         token(
             &json!({ "alg": algorithm }),
@@ -137,15 +152,8 @@ async fn a_token_is_checked_only_against_keys_for_its_issuer_and_algorithm() {
 }
 
 #[tokio::test]
-async fn a_verified_token_is_cached_until_it_expires_or_its_key_is_removed() {
-    let secrets = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(secrets.path(), SECRET).unwrap();
-    let secret_file = Some(secrets.path().to_owned());
-    let config = JwtSettings {
-        secret_file,
-        ..config()
-    };
-    let tokens = open(&config).unwrap();
+async fn a_verified_token_is_cached_until_it_expires() {
+    let tokens = TokenVerifier::from_secrets(SECRET);
     let text = token_by_secret(&claims(json!({})));
     let first = tokens.verify_at(&text, NOW_S).await.unwrap();
     let second = tokens.verify_at(&text, NOW_S + 3629).await.unwrap();
@@ -158,40 +166,18 @@ async fn a_verified_token_is_cached_until_it_expires_or_its_key_is_removed() {
             ..
         })
     ));
-
-    let tasks = Tasks::new();
-    tokens.start(Arc::new(MemoryStore::default()), &tasks);
-    std::fs::write(secrets.path(), "another secret, from now on the only one").unwrap();
-    let start = std::time::Instant::now();
-    while tokens.verify_at(&text, NOW_S).await.is_ok() {
-        assert!(
-            start.elapsed().as_secs() < 30,
-            "the old secret is still good"
-        );
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    tasks.stop();
-    tasks.ended().await;
 }
 
 #[tokio::test]
 async fn the_error_for_a_missing_key_type_names_the_required_setting() {
-    let tokens = open(&config()).unwrap();
+    let tokens = open(&config());
     let refused = refusal(&tokens, &token_by_secret(&claims(json!({})))).await;
-    assert!(refused.contains("jwt-secret-file"), "{refused}");
+    assert!(refused.contains("jwt_secret_file"), "{refused}");
     let text = token(&json!({ "alg": "RS256" }), &claims(json!({})), "rsa");
     let refused = refusal(&tokens, &text).await;
-    assert!(refused.contains("jwt-issuers"), "{refused}");
-    let secret_file = Some("nowhere".into());
-    let missing = open(&JwtSettings {
-        secret_file,
-        ..config()
-    })
-    .unwrap_err();
-    assert!(
-        missing.contains("openssl rand -hex 32 > nowhere"),
-        "{missing}"
-    );
+    assert!(refused.contains("jwt_issuers"), "{refused}");
+    let (_, expected) = jwt_signing_secret(Path::new("nowhere")).unwrap_err();
+    assert!(expected.ends_with("openssl rand -hex 32 > nowhere"));
 }
 
 #[tokio::test]
@@ -216,10 +202,9 @@ async fn an_issuer_that_differs_by_a_slash_is_rejected_with_the_remedy() {
 async fn the_identity_claim_replaces_sub_without_a_fallback() {
     let tokens = open(&JwtSettings {
         identity_claim: "user.id".to_owned(),
-        key_file: Some(path("p256.public.pem")),
+        public: public(&file("p256.public.pem")),
         ..config()
-    })
-    .unwrap();
+    });
     let signed = |more| token(&json!({ "alg": "ES256" }), &claims(more), "p256");
     for sub in [json!("other"), Value::Null] {
         let text = signed(json!({ "sub": sub, "user": { "id": 7 } }));
@@ -230,19 +215,10 @@ async fn the_identity_claim_replaces_sub_without_a_fallback() {
     assert!(error.contains("it has no `user.id` claim"), "{error}");
 }
 
-fn with_secret() -> (Arc<TokenVerifier>, tempfile::NamedTempFile) {
-    let secrets = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(secrets.path(), SECRET).unwrap();
-    (
-        TokenVerifier::from_secrets(secrets.path()).unwrap(),
-        secrets,
-    )
-}
-
 #[tokio::test]
 async fn a_token_that_could_outlive_a_revocation_is_rejected() {
-    let (tokens, _file) = with_secret();
-    let max_s = crate::auth::TokenLifetime::default().0.as_secs();
+    let tokens = TokenVerifier::from_secrets(SECRET);
+    let max_s = crate::auth::TokenLifetime::default().get().as_secs();
     assert_eq!(config().lifetime_max.as_secs(), max_s);
     for (issued_s, expires_s, is_valid) in [
         (NOW_S, NOW_S + max_s, true),
@@ -253,7 +229,7 @@ async fn a_token_that_could_outlive_a_revocation_is_rejected() {
         let text = token_by_secret(&claims(json!({ "iat": issued_s, "exp": expires_s })));
         match is_valid {
             true => assert!(tokens.verify_at(&text, NOW_S).await.is_ok()),
-            false => assert!(refusal(&tokens, &text).await.contains("jwt-lifetime-max")),
+            false => assert!(refusal(&tokens, &text).await.contains("jwt_lifetime_max")),
         }
     }
     // This one may have been issued, and revoked, a year ago.
@@ -263,7 +239,7 @@ async fn a_token_that_could_outlive_a_revocation_is_rejected() {
 
 #[tokio::test]
 async fn tokens_count_as_older_only_while_a_clock_is_known_to_be_ahead() {
-    let (tokens, _file) = with_secret();
+    let tokens = TokenVerifier::from_secrets(SECRET);
     for (issued_s, now_s, lead_s) in [
         (0, 0, 0),
         (1, 0, 0),
@@ -280,7 +256,7 @@ async fn tokens_count_as_older_only_while_a_clock_is_known_to_be_ahead() {
 
 #[tokio::test]
 async fn only_a_token_that_names_its_unknown_key_is_retried() {
-    let (tokens, _file) = with_secret();
+    let tokens = TokenVerifier::from_secrets(SECRET);
     for (id, code) in [
         (json!("next"), "token_premature"),
         (json!(null), "token_invalid"),
@@ -309,7 +285,7 @@ async fn the_users_of_different_issuers_have_different_identities() {
             with_provider(&config, issuer, file("set.json")),
             Tasks::new(),
         );
-        tokens.start(Arc::new(MemoryStore::default()), &tasks);
+        tokens.start(&store(), &tasks);
         let all = claims(json!({ "iss": issuer, "sub": sub }));
         let text = token(&json!({ "alg": "RS256" }), &all, "rsa");
         let claims = tokens

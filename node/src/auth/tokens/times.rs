@@ -20,34 +20,31 @@ const ROUNDING_S: u64 = 1;
 /// `iat`, while other users keep arriving with fresh ones.
 const PROOF_VALID_S: u64 = 60 * 60;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct TokenTimes {
-    lifetime_max: Duration,
     /// Until this Unix second, an issuer's clock is known to be ahead.
     ahead_until_s: AtomicU64,
 }
 
 impl TokenTimes {
-    pub(super) fn new(lifetime_max: Duration) -> Self {
-        Self {
-            lifetime_max,
-            ahead_until_s: AtomicU64::new(0),
-        }
-    }
-
     /// Rejects a token that could outlive a revocation, and sets the `lead_s` of any other.
-    pub(super) fn admit(&self, token: &mut VerifiedToken, now_s: u64) -> Result<(), InvalidToken> {
+    pub(super) fn admit(
+        &self,
+        token: &mut VerifiedToken,
+        lifetime_max: Duration,
+        now_s: u64,
+    ) -> Result<(), InvalidToken> {
         // Without `iat`, a token of any lifetime would pass once its `exp` is near enough.
         let issued_s = token.issued_s.ok_or_else(|| {
             InvalidToken::invalid("it has no `iat` claim, and a revocation needs the issue time")
         })?;
         let lifetime_s = token.expires_s.saturating_sub(issued_s);
-        let max_s = self.lifetime_max.as_secs();
-        if lifetime_s > max_s + LEEWAY_S {
+        if is_too_long(lifetime_s, lifetime_max) {
+            let max_s = lifetime_max.as_secs();
             metrics::tokens_too_long().increment(1);
             return Err(InvalidToken::invalid(format!(
                 "it is valid for {lifetime_s} s, and could outlive a revocation; expected: at most \
-                 {max_s} s (jwt-lifetime-max)"
+                 {max_s} s (jwt_lifetime_max)"
             )));
         }
         let ahead_s = issued_s.saturating_sub(now_s);
@@ -62,4 +59,8 @@ impl TokenTimes {
         }
         Ok(())
     }
+}
+
+pub(super) fn is_too_long(lifetime_s: u64, lifetime_max: Duration) -> bool {
+    lifetime_s > lifetime_max.as_secs() + LEEWAY_S
 }

@@ -11,27 +11,26 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use roomcast_platform::limiter::Customer;
 
-use super::{Authorizer, close_as_forbidden, forbidden};
+use super::{Authorizer, close_as_forbidden, forbidden, forbidden_rooms};
+use crate::auth::AccessRules;
 use crate::auth::policy::EXCLUDED;
 use crate::socketio::{
     Ack, Answer, Callbacks, ConnectAttempt, Decision, Event, ExpiredSession, Io, Namespaces,
-    Outcome, SharedCallbacks, Socket, Unadmitted,
+    OpenWork, Outcome, SharedCallbacks, Socket, Unadmitted,
 };
 
-/// Wraps a handler. Every namespace needs it, because a reload can add a restriction.
+/// Wraps a handler. Every namespace needs it, because the next document can add a restriction.
 struct Restricted {
     authorizer: Authorizer,
     handler: SharedCallbacks,
 }
 
 impl Authorizer {
-    /// Applies the policy's restrictions on connecting to every namespace except `exempt`.
-    pub(crate) fn restrict(&self, namespaces: Namespaces, exempt: Option<String>) -> Namespaces {
+    /// Checks tokens and the policy's restrictions on connecting before any handler runs.
+    pub(crate) fn restrict(&self, namespaces: Namespaces) -> Namespaces {
         let authorizer = self.clone();
-        namespaces.with_wrapper(move |name, handler| -> SharedCallbacks {
-            if exempt.as_deref() == Some(name) {
-                return handler;
-            }
+        let namespaces = namespaces.with_authenticator(self.0.authenticator.clone());
+        namespaces.with_wrapper(move |handler| -> SharedCallbacks {
             let authorizer = authorizer.clone();
             Arc::new(Restricted {
                 authorizer,
@@ -40,22 +39,64 @@ impl Authorizer {
         })
     }
 
-    pub(super) fn close_if_excluded(&self, socket: &Socket) {
+    /// Closes a socket that no handler may serve any more. Returns whether it stays.
+    pub(super) fn close_if_excluded(&self, socket: &Socket) -> bool {
+        let (authenticator, namespace) = (&self.0.authenticator, socket.namespace());
+        if authenticator.allows_everything() {
+            return true;
+        }
+        let Some(rules) = authenticator.rules() else {
+            socket.close_for_retry();
+            return false;
+        };
         let claims = socket.shared_claims();
-        if self
-            .file
-            .get()
-            .excludes(socket.namespace(), claims.as_deref())
-        {
+        let is_excluded = rules.policy.excludes(namespace, claims.as_deref())
+            || claims.is_none() && rules.requires_token(namespace);
+        let stays = !is_excluded || authenticator.is_exempt(namespace);
+        if !stays {
             close_as_forbidden(socket);
+        }
+        stays
+    }
+}
+
+impl Restricted {
+    /// Returns the rules, if they may restrict a namespace.
+    fn rules(&self, namespace: &str) -> Option<Arc<AccessRules>> {
+        let authenticator = &self.authorizer.0.authenticator;
+        match authenticator.allows_everything() || authenticator.is_exempt(namespace) {
+            true => None,
+            false => authenticator.rules(),
         }
     }
 }
 
 impl Callbacks for Restricted {
     fn customer(&self, namespace: &str) -> Option<Customer> {
-        let permissions = self.authorizer.permissions();
-        permissions.customer(namespace).map(Customer::new)
+        let rules = self.rules(namespace)?;
+        rules.policy.customer(namespace).map(Customer::new)
+    }
+
+    fn open_work(&self) -> Option<&OpenWork> {
+        Some(&self.authorizer.0.open_work)
+    }
+
+    /// The previous node may have let the socket go before it applied the current policy. That node
+    /// waits for this call, but not for a leave, so such a socket must resume instead.
+    fn on_moved(&self, socket: &Socket) {
+        let (authorizer, namespace) = (&self.authorizer, socket.namespace());
+        if authorizer.close_if_excluded(socket)
+            && self
+                .rules(namespace)
+                .is_some_and(|it| it.policy.lists(namespace))
+            && !self.handler.has_connect_handler(namespace)
+            && let Some(grants) = authorizer.grants(socket)
+            && (grants.is_void
+                || socket.stores_void_grant()
+                || !forbidden_rooms(socket, &grants).is_empty())
+        {
+            socket.close_for_retry();
+        }
     }
 
     fn is_expected(&self, namespace: &str) -> bool {
@@ -66,8 +107,9 @@ impl Callbacks for Restricted {
         &'a self,
         attempt: &'a ConnectAttempt<'a>,
     ) -> BoxFuture<'a, Result<Decision, Unadmitted>> {
-        let permissions = self.authorizer.permissions();
-        if permissions.excludes(attempt.request.namespace, attempt.claims) {
+        let namespace = attempt.request.namespace;
+        let rules = self.rules(namespace);
+        if rules.is_some_and(|rules| rules.policy.excludes(namespace, attempt.claims)) {
             return Box::pin(async { Err(Unadmitted::Rejected(forbidden(EXCLUDED))) });
         }
         self.handler.admit(attempt)
@@ -78,15 +120,17 @@ impl Callbacks for Restricted {
     }
 
     fn on_connect<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
-        socket.restrict_renewals(self.authorizer.file.clone());
-        self.authorizer.tracked.lock().add(socket);
-        // The file may have changed since `admit`, or the socket has moved from another node.
+        self.authorizer.0.tracked.lock().add(socket);
+        // The policy may have changed since `admit`, or the socket has moved from another node.
         self.authorizer.close_if_excluded(socket);
         self.handler.on_connect(socket)
     }
 
     fn on_renewed<'a>(&'a self, socket: &'a Socket) -> BoxFuture<'a, ()> {
-        // A reload during the renewal has checked only the old token.
+        // A switch during the renewal has checked only the old token.
+        if let Some(token) = &socket.connection.session_token {
+            token.recheck();
+        }
         self.authorizer.close_if_excluded(socket);
         self.handler.on_renewed(socket)
     }
@@ -101,7 +145,8 @@ impl Callbacks for Restricted {
     }
 
     fn on_disconnect<'a>(&'a self, socket: &'a Socket, reason: &'a str) -> BoxFuture<'a, ()> {
-        self.authorizer.untrack(socket);
+        let tracked = &self.authorizer.0.tracked;
+        tracked.lock().sockets.remove(&socket.connection_id());
         self.handler.on_disconnect(socket, reason)
     }
 

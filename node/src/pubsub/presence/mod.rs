@@ -85,8 +85,9 @@ struct Options {
 }
 
 impl Presence {
-    /// Ends subscriptions when the policy file no longer allows them.
-    pub(super) fn with_authorizer(self, authorizer: Option<Authorizer>) -> Self {
+    /// Ends subscriptions when the policy no longer allows them.
+    pub(super) fn with_authorizer(self, authorizer: Authorizer) -> Self {
+        let authorizer = Some(authorizer);
         Self { authorizer, ..self }
     }
 

@@ -1,16 +1,10 @@
-//! Tests the policy file: every right against every request, and members whose rights change.
-
-use std::path::PathBuf;
-
-use roomcast_platform::files::Watched;
-use roomcast_platform::shutdown::Tasks;
-use tempfile::TempDir;
+//! Tests the policy: every right against every request, and members whose rights change.
 
 use super::*;
 use crate::auth::Authenticator;
 use crate::auth::jwt;
+use crate::auth::policy::Permissions;
 use crate::auth::tokens::TokenVerifier;
-use crate::config::Permissions;
 use crate::pubsub::Authorizer;
 use crate::socketio::testing::Wire;
 
@@ -50,71 +44,49 @@ const REQUESTS: [&str; 6] = [
 /// A node whose clients need tokens.
 pub(super) struct Guarded {
     pub(super) node: Node,
-    file: PathBuf,
-    tasks: Tasks,
-    permissions: Watched<Permissions>,
     pub(super) authorizer: Authorizer,
-    tokens: Arc<TokenVerifier>,
-    dir: TempDir,
+    pub(super) authenticator: Authenticator,
 }
 
 impl Guarded {
     async fn start() -> Self {
-        let guarded = Self::with_policy(FILE).await;
-        guarded.tasks.spawn(
-            guarded
-                .authorizer
-                .clone()
-                .watch(guarded.tasks.token(), |_| ()),
-        );
-        guarded
+        Self::with_policy(FILE).await
     }
 
-    /// Starts a node that reloads its policy only in `set_policy`.
     pub(super) async fn with_policy(policy: &str) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("policy.toml");
-        std::fs::write(&file, policy).unwrap();
-        let secrets = dir.path().join("jwt-secret");
-        std::fs::write(&secrets, SECRET).unwrap();
-        let read = {
-            let file = file.clone();
-            move || Permissions::read(&file)
-        };
-        let permissions = Watched::open("policy-file", vec![file.clone()], read).unwrap();
-        let authorizer = Authorizer::new(permissions.clone(), false);
-        let tasks = Tasks::new();
-        let tokens = TokenVerifier::from_secrets(&secrets).unwrap();
-        let guests = authorizer.clone();
-        let takes_guests = move |namespace: &str| guests.takes_guests(namespace);
-        let authenticator = Authenticator::new(Arc::clone(&tokens), takes_guests);
-        let pubsub = Pubsub::for_production(Some(authorizer.clone()));
+        let authenticator = Authenticator::with_secrets(SECRET);
+        let authorizer = Authorizer::new(authenticator.clone());
+        let pubsub = Pubsub::for_production(authorizer.clone());
         let namespaces = Namespaces::closed()
             .open("/", pubsub.clone())
             .open_matching(|name| name.starts_with("/o-"), pubsub.clone())
             .open("/app-a", Pubsub::default())
-            .open("/unlisted", pubsub)
-            .with_authenticator(Some(authenticator));
-        Self {
-            node: Node::start(authorizer.restrict(namespaces, None)).await,
-            file,
-            tasks,
-            permissions,
+            .open("/unlisted", pubsub);
+        let guarded = Self {
+            node: Node::start(authorizer.restrict(namespaces)).await,
             authorizer,
-            tokens,
-            dir,
-        }
+            authenticator,
+        };
+        guarded.set_policy(policy).await;
+        guarded
     }
 
-    pub(super) fn set_policy(&self, policy: &str) {
-        roomcast_types::fuzz::replace_file(&self.file, policy.as_bytes());
-        assert!(self.permissions.reload_now(), "{policy}");
-        self.authorizer.recheck_all();
+    /// Switches to another policy, and waits until it is in effect.
+    pub(super) async fn set_policy(&self, policy: &str) {
+        Permissions::parse(policy).unwrap().checked().unwrap();
+        let tokens = self.authenticator.tokens();
+        self.authenticator.switch_to(policy, tokens, false);
+        self.authorizer.settle().await;
     }
 
+    /// Switches to other secrets, but leaves the connected sockets alone.
     pub(super) fn set_secrets(&self, secrets: &str) {
-        std::fs::write(self.dir.path().join("jwt-secret"), secrets).unwrap();
-        self.tokens.reload_secrets();
+        self.authenticator.switch(Some(crate::auth::AccessRules {
+            policy: Arc::clone(&self.authenticator.rules().unwrap().policy),
+            tokens: Some(TokenVerifier::from_secrets(secrets)),
+            allows_unlisted: false,
+            is_latest: Box::new(|| true),
+        }));
     }
 
     pub(super) fn io(&self) -> Io {
@@ -140,7 +112,6 @@ impl Guarded {
     }
 
     pub(super) async fn end(self) {
-        self.tasks.stop();
         self.node.end().await;
     }
 }
@@ -266,24 +237,15 @@ async fn a_connection_ends_with_its_token_unless_a_fresh_one_comes() {
 }
 
 #[tokio::test]
-async fn a_changed_policy_file_applies_immediately_unless_it_is_invalid() {
+async fn a_changed_policy_applies_to_connected_sockets() {
     let guarded = Guarded::start().await;
     let (mut wire, _) = guarded.connect(&auth("ada", json!({}))).await;
     assert_eq!(wire.ask(r#"["join","join"]"#).await["ok"], true);
     let io = Io::new(Arc::clone(&guarded.node.cluster), "/".into());
-    std::fs::write(&guarded.file, "[\"/\"]\na = \"jion\"").unwrap();
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let count = async || io.members("join", None, 10, false).await.unwrap().0.count;
     assert_eq!(count().await, 1);
-    std::fs::write(&guarded.file, "[\"/\"]\na = \"join\"").unwrap();
-    let is_out = || async {
-        roomcast_testkit::wait::ensure(count().await == 0, "the socket is still a member")
-    };
-    let (limit, pause) = (
-        std::time::Duration::from_secs(30),
-        std::time::Duration::from_millis(5),
-    );
-    roomcast_testkit::wait::eventually(limit, pause, is_out).await;
+    guarded.set_policy("['/']\na = 'join'").await;
+    assert_eq!(count().await, 0);
     let left = wire.next().await;
     assert!(
         left.starts_with(r#"42["left",["join","joined","user:ada"]"#),

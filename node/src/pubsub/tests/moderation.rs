@@ -124,7 +124,7 @@ async fn each_removal_is_announced_once_and_an_own_leave_is_not() {
     let left = ada.event("left").await;
     assert_eq!(left[1], json!(["b"]));
     assert_eq!(left[2]["reason"], "removed");
-    guarded.set_policy("[\"/\"]\n\"a\" = \"join\"");
+    guarded.set_policy("[\"/\"]\n\"a\" = \"join\"").await;
     let left = ada.event("left").await;
     assert_eq!(
         (&left[1], &left[2]["reason"]),

@@ -45,7 +45,7 @@ async fn a_new_restriction_disconnects_only_outsiders_with_any_handler() {
                     .unwrap(),
             );
         }
-        guarded.set_policy(BOUND);
+        guarded.set_policy(BOUND).await;
         for outsider in &mut clients[1..] {
             let notice = outsider.event("roomcast:reconnect").await;
             assert_eq!(notice[1]["reason"], "forbidden");

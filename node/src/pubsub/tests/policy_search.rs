@@ -272,7 +272,7 @@ impl World<'_> {
             .node
             .until("disconnects", |node| node.connected() == connected)
             .await;
-        self.guarded.set_policy(&self.policy.text());
+        self.guarded.set_policy(&self.policy.text()).await;
         for user in self.users.iter_mut().filter(|user| user.client.is_some()) {
             match user.is_admitted(&self.policy) {
                 true => user.recheck(&self.policy),

@@ -72,11 +72,10 @@ async fn a_lost_permission_is_announced_before_the_next_event_and_again_to_an_ol
     let mut client = member(&guarded).await;
     let before = client.resume.clone();
     publish(&guarded, "team:red", 1).await;
-    // The policy submits its leave at once, so the next event follows that leave directly.
-    guarded.set_policy("['/']\nlobby = 'join'");
+    guarded.set_policy("['/']\nlobby = 'join'").await;
     publish(&guarded, "lobby", 2).await;
     assert_eq!(received(&mut client).await, json!([1, ["team:red"], 2]));
-    guarded.set_policy(POLICY);
+    guarded.set_policy(POLICY).await;
     let mut client = Client::connect(&guarded, &merged(login(&["red"]), &before))
         .await
         .unwrap();

@@ -114,7 +114,9 @@ async fn a_token_that_cannot_connect_can_neither_renew_nor_resume() {
             assert_eq!(client.err().unwrap(), code);
         }
     }
-    guarded.set_policy("['/']\ndurable_subscribers = false");
+    guarded
+        .set_policy("['/']\ndurable_subscribers = false")
+        .await;
     ada.wire.closed().await;
     let end = merged(
         auth("ada", json!({})),
@@ -156,7 +158,7 @@ async fn a_history_request_that_waits_is_authorized_again() {
         .charge(&user, limits::HISTORY_READS_PER_USER_MAX);
     let withdraw = async {
         tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-        guarded.set_policy("['/']\nr = 'join'");
+        guarded.set_policy("['/']\nr = 'join'").await;
         drop(reads);
     };
     let (outcome, ()) = tokio::join!(eve.outcome(json!(["history", "r"])), withdraw);

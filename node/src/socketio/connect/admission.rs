@@ -1,8 +1,6 @@
 //! Decides whether a client may connect: checks its token, asks the handler, and checks that a
 //! session can be set up as the handler has decided.
 
-use std::time::Duration;
-
 use roomcast_state::Session;
 use roomcast_types::limits;
 use serde_json::Value;
@@ -12,10 +10,11 @@ use super::failure::ConnectFailure;
 use super::lookup::SessionLookup;
 use super::payload::ConnectPayload;
 use super::recovery::RecoveryMode;
-use crate::auth::SessionToken;
+use crate::auth::{AccessRules, SessionToken};
 use crate::socketio::handler::callbacks::ConnectAttempt;
 use crate::socketio::handler::catch_panic::catch_panic;
 use crate::socketio::handler::{Admission, ConnectRequest, Decision, Rejection, Unadmitted};
+use crate::socketio::{WeakSocket, WorkGuard};
 
 /// A client that may connect.
 pub(super) struct AdmittedClient {
@@ -26,8 +25,36 @@ pub(super) struct AdmittedClient {
 }
 
 impl Connecting {
+    /// Decides under one version of the document. If another version takes effect meanwhile, the
+    /// client retries, whatever the decision was. A later switch waits for the returned guard.
     pub(super) async fn admit(
         &self,
+        payload: &ConnectPayload,
+        lookup: &SessionLookup,
+    ) -> Result<(AdmittedClient, Option<WorkGuard>), ConnectFailure> {
+        let authenticator = self.authenticator.as_ref();
+        let rules =
+            authenticator.map(|it| it.rules_for_admission().ok_or(ConnectFailure::Undecided));
+        let rules = rules.transpose()?;
+        let admitted = self.decide(rules.as_deref(), payload, lookup).await;
+        let work = self.begin_work();
+        match authenticator.zip(rules) {
+            Some((it, rules)) if !it.is_current(&rules) || !(rules.is_latest)() => {
+                Err(ConnectFailure::Undecided)
+            }
+            _ => Ok((admitted?, work)),
+        }
+    }
+
+    /// Makes a switch of the policy wait for this connect.
+    pub(crate) fn begin_work(&self) -> Option<WorkGuard> {
+        let requests = &self.handler.open_work()?.requests;
+        Some(requests.begin_connect(WeakSocket::of(&self.slot), &self.session))
+    }
+
+    async fn decide(
+        &self,
+        rules: Option<&AccessRules>,
         payload: &ConnectPayload,
         lookup: &SessionLookup,
     ) -> Result<AdmittedClient, ConnectFailure> {
@@ -38,7 +65,7 @@ impl Connecting {
             },
             Unadmitted::Later => ConnectFailure::Undecided,
         };
-        let token = self.authenticate(&payload.auth).await;
+        let token = self.authenticate(rules, &payload.auth).await;
         let token = token.map_err(not_admitted)?;
         let decision = self.ask_handler(payload, lookup, token.as_ref()).await;
         let decision = decision.map_err(not_admitted)?;
@@ -56,18 +83,23 @@ impl Connecting {
     }
 
     /// Verifies the client's token, if tokens are configured.
-    async fn authenticate(&self, auth: &Value) -> Result<Option<SessionToken>, Unadmitted> {
-        let Some(authenticator) = &self.authenticator else {
+    async fn authenticate(
+        &self,
+        rules: Option<&AccessRules>,
+        auth: &Value,
+    ) -> Result<Option<SessionToken>, Unadmitted> {
+        let rules = rules.filter(|rules| rules.tokens.is_some());
+        let Some((authenticator, rules)) = self.authenticator.as_ref().zip(rules) else {
             return Ok(None);
         };
         let token = authenticator.authenticate(
+            rules,
             &self.namespace,
             auth,
             &self.handshake,
             self.session.is_in_namespace(),
         );
-        let token = Box::pin(token).await?;
-        Ok(token.map(|token| SessionToken::new(authenticator.clone(), token, Duration::ZERO)))
+        Ok(Box::pin(token).await?)
     }
 
     /// Calls the handler. A panic in it makes the client retry.

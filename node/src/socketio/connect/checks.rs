@@ -1,7 +1,6 @@
 //! The checks that a connect, a resume, a token renewal and a policy change share.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use roomcast_proto::socketio::libraries;
@@ -13,9 +12,11 @@ use crate::auth::jwt::Claims;
 use crate::socketio::handler::{Decision, Rejection};
 use crate::socketio::socket::Socket;
 
-/// Decides about a client from its claims alone, so it can be asked again at any time. A socket
-/// that is subject to one has it in its extensions.
+/// Decides about a client from its claims alone, so it can be asked again at any time.
 pub(crate) trait TokenPolicy: Send + Sync {
+    /// Whether the policy applies to a namespace.
+    fn covers(&self, namespace: &str) -> bool;
+
     /// Decides whether a client may connect. Returns `None` if the policy does not apply to the
     /// namespace.
     fn decide(
@@ -46,7 +47,7 @@ impl Decision {
 impl Socket {
     /// Checks that the socket's policy would admit it now, with these claims.
     pub(crate) fn check_admission(&self, claims: Option<&Claims>) -> Result<(), Rejection> {
-        let Some(policy) = self.extensions().get::<Arc<dyn TokenPolicy>>() else {
+        let Some(policy) = self.connection.policy.get() else {
             return Ok(());
         };
         let decision = policy.decide(self.namespace(), claims)?.unwrap_or_default();

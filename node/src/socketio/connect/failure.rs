@@ -23,7 +23,7 @@ pub(super) enum ConnectFailure {
         rejection: Rejection,
         identity: Option<String>,
     },
-    /// The token's provider or the handler cannot decide now.
+    /// No document is in effect, or the token's provider or the handler cannot decide now.
     Undecided,
     /// The client was admitted, and the outcome has been reported.
     NotAttached {

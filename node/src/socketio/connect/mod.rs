@@ -72,6 +72,7 @@ use roomcast_platform::memory::Reservation;
 use roomcast_state::Fence;
 
 use super::connection::capacity::CountedConnection;
+use super::connection::open_work::WorkGuard;
 use super::connection::slot::Slot;
 use super::handler::callbacks::SharedCallbacks;
 use super::socket::extensions::ConnectionState;
@@ -82,7 +83,7 @@ pub(crate) struct Connecting {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) session: SessionHandle,
     pub(crate) handshake: Arc<Handshake>,
-    /// Checks the client's token, if tokens are configured.
+    /// Holds the document's rules for clients.
     pub(crate) authenticator: Option<Authenticator>,
     /// Whether a durable subscriber needs an identity.
     pub(crate) requires_subscriber_identity: bool,
@@ -102,7 +103,10 @@ impl Connecting {
         let established = self.establish(auth).await;
         drop(auth_memory);
         match established {
-            Ok((attached, connection)) => self.serve(attached, connection).await,
+            Ok((attached, connection, work)) => {
+                let (slot, socket) = self.into_socket(attached, connection);
+                slot.attached(socket, work).await;
+            }
             Err(failure) => self.fail(failure),
         }
     }
@@ -111,7 +115,7 @@ impl Connecting {
     async fn establish(
         &self,
         auth: Option<Bytes>,
-    ) -> Result<(AttachedSocket, ConnectionState), ConnectFailure> {
+    ) -> Result<(AttachedSocket, ConnectionState, Option<WorkGuard>), ConnectFailure> {
         // Clients retry throughout a split, which must cost neither a handler call nor a log entry.
         // A rejection is final, so only the log decides that a namespace is closed.
         let fence = self.group().fence(&self.namespace);
@@ -120,7 +124,7 @@ impl Connecting {
         }
         let payload = ConnectPayload::read(auth, &self.handshake)?;
         let lookup = self.look_up(&payload).await?;
-        let admitted = self.admit(&payload, &lookup).await?;
+        let (admitted, work) = self.admit(&payload, &lookup).await?;
         let (mut plan, local) = self.plan(&payload, &lookup, admitted);
 
         let attached = self.attach_unless_abandoned(&mut plan, &lookup).await;
@@ -132,7 +136,7 @@ impl Connecting {
         if plan.new_session.awaits_setup && !attached.recovered {
             self.slot.await_setup();
         }
-        Ok((attached, local.into_connection(&payload.auth)))
+        Ok((attached, local.into_connection(&payload.auth), work))
     }
 
     fn group(&self) -> &Arc<Group> {

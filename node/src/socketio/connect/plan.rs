@@ -38,7 +38,7 @@ pub(super) struct SessionTerms {
     pub(super) manual: bool,
     /// Set if the client receives event metadata.
     pub(super) meta: Option<SenderRooms>,
-    /// Whether the policy file applies to the client.
+    /// Whether the policy applies to the client.
     pub(super) has_policy: bool,
     pub(super) named_rooms: NamedRoomsPlan,
     /// Set if a backend with channels has admitted the client.

@@ -5,13 +5,18 @@ use std::sync::Arc;
 use roomcast_platform::edge;
 
 use super::{AttachedSocket, Connecting};
+use crate::socketio::connection::slot::Slot;
 use crate::socketio::connection::token_renewal::enforce_expiry;
 use crate::socketio::socket::Socket;
 use crate::socketio::socket::extensions::ConnectionState;
 
 impl Connecting {
-    /// Runs the connect handler of an attached socket, and then its queued events.
-    pub(crate) async fn serve(self, attached: AttachedSocket, connection: ConnectionState) {
+    /// Returns the socket, and the slot whose [`Slot::attached`] runs its connect handler.
+    pub(crate) fn into_socket(
+        self,
+        attached: AttachedSocket,
+        connection: ConnectionState,
+    ) -> (Arc<Slot>, Socket) {
         self.session.mark_in_namespace();
         if let Some((customer, counted)) = self.customer {
             counted.assign(customer);
@@ -29,6 +34,6 @@ impl Connecting {
             connection: Arc::new(connection),
             slot,
         };
-        self.slot.attached(socket).await;
+        (self.slot, socket)
     }
 }

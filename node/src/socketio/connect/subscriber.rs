@@ -23,7 +23,8 @@ impl Connecting {
         identity: Option<&str>,
         has_token: bool,
     ) -> Result<(), Rejection> {
-        let problem = if self.authenticator.is_some() && !has_token {
+        let tokens = self.authenticator.as_ref().and_then(|it| it.tokens());
+        let problem = if tokens.is_some() && !has_token {
             "a durable subscriber needs a token"
         } else if self.requires_subscriber_identity && identity.is_none_or(str::is_empty) {
             "a durable subscriber needs an identity, or any client could take it over by its \

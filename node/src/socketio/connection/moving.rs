@@ -28,8 +28,9 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::client::{ClientConnection, Clients};
+use super::open_work::WorkGuard;
 use super::slot::Slot;
-use crate::auth::jwt::{Claims, VerifiedToken};
+use crate::auth::jwt::{Claims, SUBJECT, VerifiedToken};
 use crate::auth::{Authenticator, SessionToken};
 use crate::socketio::connect::late::Opened;
 use crate::socketio::connect::{AttachedSocket, Connecting};
@@ -52,6 +53,7 @@ impl ClientConnection {
         }
         for slot in slots.iter().filter(|slot| !slot.is_over()) {
             let socket = slot.socket()?;
+            left.work.extend(slot.begin_move(&socket));
             let Some(frozen) = socket.local.freeze(socket.group.fanned_out()) else {
                 if !left.sockets.is_empty() {
                     // Work started after some sockets were frozen, and freezing cannot be undone.
@@ -107,6 +109,7 @@ impl ClientConnection {
 #[derive(Debug, Default)]
 struct FrozenSockets {
     sockets: Vec<Socket>,
+    work: Vec<WorkGuard>,
 }
 
 impl Left for FrozenSockets {
@@ -168,6 +171,11 @@ impl Clients {
 impl Connecting {
     /// Resumes a socket that has moved here. Reports whether it attached before its handler runs.
     async fn arrive(self, mut socket: MovedSocket, report: oneshot::Sender<bool>) {
+        let work = self.begin_work();
+        if (self.authenticator.as_ref()).is_some_and(|it| it.rules_for_admission().is_none()) {
+            // The dropped `report` fails the move.
+            return self.slot.fail();
+        }
         let token = socket.token.take().zip(self.authenticator.clone());
         let token = token.and_then(|(token, authenticator)| token_from_wire(token, authenticator));
         let connection = ConnectionState::of(&std::mem::take(&mut socket.auth), token);
@@ -182,23 +190,23 @@ impl Connecting {
         }
         let (attached, group) = self.resume_moved(socket).await;
         let attached = match attached {
-            Attached::Socket { socket, recovered } => Some(AttachedSocket {
+            Attached::Socket { socket, recovered } => AttachedSocket {
                 local: socket,
                 group,
                 recovered,
-            }),
+            },
             other => {
                 tracing::debug!(?other, "cannot resume a socket that moved to this node");
-                None
+                return self.slot.fail();
             }
         };
-        if report.send(attached.is_some()).is_err() {
+        let handler = Arc::clone(&self.handler);
+        let (slot, socket) = self.into_socket(attached, connection);
+        handler.on_moved(&socket);
+        if report.send(true).is_err() {
             tracing::trace!("the connection closed before its moved sockets were attached");
         }
-        match attached {
-            Some(attached) => self.serve(attached, connection).await,
-            None => self.slot.fail(),
-        }
+        slot.attached(socket, work).await;
     }
 
     async fn resume_moved(&self, moved: MovedSocket) -> (Attached, Arc<roomcast_cluster::Group>) {
@@ -301,8 +309,10 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
     let Ok(Value::Object(all)) = tree::read(&moved.claims) else {
         return None;
     };
+    let tokens = authenticator.tokens();
+    let identity_claim = tokens.as_ref().map_or(SUBJECT, |it| it.identity_claim());
     let token = VerifiedToken {
-        claims: Arc::new(Claims::identified_by(all, authenticator.identity_claim()).compact()),
+        claims: Arc::new(Claims::identified_by(all, identity_claim).compact()),
         expires_s: moved.expires_s,
         issued_s: moved.issued_s,
         // The log has accepted this token, and revokes it by its own issue time.
@@ -311,7 +321,7 @@ fn token_from_wire(moved: MovedToken, authenticator: Authenticator) -> Option<Se
         signer: moved.signer,
     };
     let age = Duration::from_millis(moved.age_ms);
-    Some(SessionToken::new(authenticator, Arc::new(token), age))
+    Some(SessionToken::new(authenticator, Arc::new(token), None, age))
 }
 
 fn handshake_to_wire(handshake: &Handshake) -> MovedClient {
@@ -390,8 +400,7 @@ mod tests {
     use roomcast_platform::clock::unix_time;
 
     use super::*;
-    use crate::auth::jwt::testing::{claims_at, token_by_secret};
-    use crate::auth::tokens::TokenVerifier;
+    use crate::auth::jwt::testing::{SECRET, claims_at, token_by_secret};
 
     #[test]
     fn a_handshake_round_trips_through_the_wire_format() {
@@ -428,14 +437,8 @@ mod tests {
         assert!(handshake_from_wire(&client).is_none());
     }
 
-    fn verifier() -> Arc<TokenVerifier> {
-        let secrets = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&secrets, crate::auth::jwt::testing::SECRET).unwrap();
-        TokenVerifier::from_secrets(secrets.path()).unwrap()
-    }
-
     fn authenticator() -> Authenticator {
-        Authenticator::new(verifier(), |_| false)
+        Authenticator::with_secrets(SECRET)
     }
 
     fn moved_token(expires_s: u64) -> MovedToken {
@@ -463,11 +466,13 @@ mod tests {
     async fn a_token_that_never_expires_has_a_distant_deadline() {
         // A token whose signing key is unknown has a near deadline.
         let claims = claims_at(unix_time().as_secs(), serde_json::json!({}));
-        let verified = verifier().verify(&token_by_secret(&claims)).await;
+        let verifier = authenticator().tokens().unwrap();
+        let verified = verifier.verify(&token_by_secret(&claims)).await;
         let signer = verified.ok().unwrap().signer;
         for expires_s in [i64::MAX as u64, u64::MAX] {
             let moved = MovedToken {
                 signer,
+                issued_s: None,
                 ..moved_token(expires_s)
             };
             let token = token_from_wire(moved, authenticator()).unwrap();

@@ -21,6 +21,7 @@ use roomcast_types::limits;
 use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::open_work::WorkGuard;
 use super::unfinished::Unfinished;
 use crate::socketio::Answer;
 use crate::socketio::handler::Event;
@@ -244,7 +245,7 @@ impl Slot {
 
     /// Stores the attached socket, and runs the connect handler and then the queued events. If the
     /// socket has already ended, its disconnect is submitted here, because `end` could not do so.
-    pub(crate) async fn attached(self: Arc<Self>, socket: Socket) {
+    pub(crate) async fn attached(self: Arc<Self>, socket: Socket, work: Option<WorkGuard>) {
         let account = socket.local.session.account();
         account.set_owner(&socket.local.namespace);
         account.set_user(socket.user());
@@ -260,14 +261,23 @@ impl Slot {
         socket
             .local
             .set_disconnect_listener(Arc::downgrade(&listener));
-        if panicked("connect", self.handler.on_connect(&socket)).await {
+        let connecting = self.handler.on_connect(&socket);
+        // A switch of the policy waits for the built-in handler, but never for an application.
+        let work = work.filter(|_| !self.handler.has_connect_handler(socket.namespace()));
+        if panicked("connect", connecting).await {
             socket.retry_connect();
         }
+        drop(work);
         if self.inner.lock().setup == Setup::Running {
             socket.complete_setup();
         }
         socket.local.open_gate();
         self.drain(socket).await;
+    }
+
+    /// Makes a switch of the policy wait until another node has checked a socket that moves there.
+    pub(super) fn begin_move(&self, socket: &Socket) -> Option<WorkGuard> {
+        Some(self.handler.open_work()?.updates.begin(socket))
     }
 
     /// Notes that the socket's new session is not recoverable until its connect handler has ended.

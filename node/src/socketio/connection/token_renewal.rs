@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use roomcast_cluster::socket_ref;
 use roomcast_engine::{CloseReason, SessionHandle};
-use roomcast_platform::files::Watched;
 use roomcast_platform::metrics;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{Renew, Token};
@@ -19,7 +18,7 @@ use tokio::time::Instant;
 
 use super::slot::Slot;
 use crate::auth::jwt::PREMATURE;
-use crate::auth::policy::{EXCLUDED, Permissions};
+use crate::auth::policy::EXCLUDED;
 use crate::auth::tokens::VerifyError;
 use crate::auth::{SessionToken, session_key};
 use crate::socketio::connect::checks::data_claim;
@@ -33,8 +32,8 @@ use crate::socketio::socket::ack::Ack;
 /// The event with which a client sends a fresh token.
 const TOKEN: &str = "token";
 
-/// The interval for checking that a socket still exists, and that no signing key has been
-/// withdrawn.
+/// The interval for checking that a socket still exists, and that no provider has withdrawn a
+/// signing key.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long before its token's deadline a client is warned, at most.
@@ -81,6 +80,7 @@ pub(crate) async fn enforce_expiry(
             biased;
             _ = session.closed() => return,
             () = tokio::time::sleep_until(next) => {}
+            () = token.shortened() => {}
         }
         let Some(slot) = slot.upgrade().filter(|slot| !slot.is_over()) else {
             return;
@@ -99,11 +99,6 @@ impl Socket {
             let warning = json!({ "expires_in_ms": left.as_millis() });
             local.notify("roomcast:token_expiring", &warning, self.group.epoch());
         }
-    }
-
-    /// Makes the socket reject fresh tokens that a policy excludes from its namespace.
-    pub(crate) fn restrict_renewals(&self, policy: Watched<Permissions>) {
-        self.extensions().insert(policy);
     }
 
     /// Whether an event carries a fresh token. The name `token` is reserved on sockets that have
@@ -137,11 +132,12 @@ impl Socket {
 
     /// Puts a fresh token into effect, if a connect would accept it.
     async fn replace_token(&self, current: &SessionToken, token: &str) -> Result<(), Refusal> {
-        let token = current.verify_fresh(token).await.map_err(refusal)?;
-        let key = session_key(&token, self.local.identity.as_deref());
+        let fresh = current.verify_fresh(token).await.map_err(refusal)?;
+        let token = &fresh.token;
+        let key = session_key(token, self.local.identity.as_deref());
         self.check_not_revoked(&key).await?;
-        if let Some(policy) = self.extensions().get::<Watched<Permissions>>()
-            && policy.get().excludes(self.namespace(), Some(&token.claims))
+        if let Some(rules) = current.authenticator().rules()
+            && rules.policy.excludes(self.namespace(), Some(&token.claims))
         {
             return Err(Refusal::forbidden(EXCLUDED));
         }
@@ -168,7 +164,7 @@ impl Socket {
             self.check_not_revoked(&key).await?;
             return Err(error.into());
         }
-        current.replace(token);
+        current.replace(fresh);
         self.count_memory();
         Ok(())
     }

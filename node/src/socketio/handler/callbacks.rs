@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::named_rooms::NamedRooms;
 use super::{ConnectRequest, Decision, Event, ExpiredSession, Known, SharedHandler, Unadmitted};
 use crate::auth::jwt::Claims;
-use crate::socketio::{Ack, Answer, Io, Outcome, Socket};
+use crate::socketio::{Ack, Answer, Io, OpenWork, Outcome, Socket};
 
 /// Everything that the node knows about a client that asks to connect.
 pub(crate) struct ConnectAttempt<'a> {
@@ -39,6 +39,12 @@ pub(crate) trait Callbacks: Send + Sync + 'static {
     fn is_expected(&self, _namespace: &str) -> bool {
         true
     }
+    /// Returns the work that a switch of the policy waits for, if a policy applies.
+    fn open_work(&self) -> Option<&OpenWork> {
+        None
+    }
+    /// Called for a socket that has moved here, before its previous node is told so.
+    fn on_moved(&self, _socket: &Socket) {}
     /// Decides whether a client may connect, who it is, and which rooms it is in.
     fn admit<'a>(
         &'a self,

@@ -166,7 +166,7 @@ pub struct Decision {
     pub(crate) senders: SenderRooms,
     /// Whether the policy forbids the client to be a durable subscriber.
     pub(crate) denies_subscriber: bool,
-    /// Whether the policy file has made the decision.
+    /// Whether the policy has made the decision.
     pub(crate) has_policy: bool,
 }
 

@@ -13,16 +13,15 @@ use crate::auth::Authenticator;
 /// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
-/// Wraps the handler of the namespace with this name.
-type Wrapper = Arc<dyn Fn(&str, SharedCallbacks) -> SharedCallbacks + Send + Sync>;
+/// Wraps the handler of a namespace.
+type Wrapper = Arc<dyn Fn(SharedCallbacks) -> SharedCallbacks + Send + Sync>;
 
 /// Provides the callbacks of namespaces that are opened while the node runs.
 pub(crate) trait Resolver: Send + Sync + 'static {
     /// Resolves a namespace that is being served, or will be again shortly.
     fn resolve(&self, name: &str) -> Option<SharedCallbacks>;
 
-    /// Resolves a namespace that nothing else has opened, because a backend may still come to serve
-    /// it.
+    /// Resolves a namespace that nothing else has opened.
     fn last_resort(&self, name: &str) -> Option<SharedCallbacks>;
 
     /// Whether [`Resolver::last_resort`] opens a namespace because it is known to be in use.
@@ -40,7 +39,7 @@ pub struct Namespaces {
     wrapper: Option<Wrapper>,
     /// The application state that all handlers share.
     state: http::Extensions,
-    /// Checks clients' tokens, if tokens are configured.
+    /// Holds the document's rules for clients. Without one, all clients are guests.
     authenticator: Option<Authenticator>,
     /// Whether a durable subscriber needs an identity.
     pub(crate) requires_subscriber_identity: bool,
@@ -101,15 +100,15 @@ impl Namespaces {
 
     /// Authenticates the clients of all namespaces, whichever handler serves them.
     #[must_use]
-    pub(crate) fn with_authenticator(mut self, authenticator: Option<Authenticator>) -> Self {
-        self.authenticator = authenticator;
+    pub(crate) fn with_authenticator(mut self, authenticator: Authenticator) -> Self {
+        self.authenticator = Some(authenticator);
         self
     }
 
     /// Wraps every handler, however its namespace was opened.
     pub(crate) fn with_wrapper(
         mut self,
-        wrap: impl Fn(&str, SharedCallbacks) -> SharedCallbacks + Send + Sync + 'static,
+        wrap: impl Fn(SharedCallbacks) -> SharedCallbacks + Send + Sync + 'static,
     ) -> Self {
         self.wrapper = Some(Arc::new(wrap));
         self
@@ -122,6 +121,12 @@ impl Namespaces {
 
     pub(crate) fn authenticator(&self) -> Option<&Authenticator> {
         self.authenticator.as_ref()
+    }
+
+    /// Whether a document is in effect. Otherwise clients must retry, whatever their namespace.
+    pub(crate) fn admits_clients(&self) -> bool {
+        let authenticator = self.authenticator.as_ref();
+        authenticator.is_none_or(|it| it.rules_for_admission().is_some())
     }
 
     pub(crate) fn state(&self) -> &http::Extensions {
@@ -141,7 +146,7 @@ impl Namespaces {
         self
     }
 
-    /// Whether a namespace is open, and not only because a new node expects any backend.
+    /// Whether a namespace is open, and not only because this node has no document yet.
     pub(crate) fn is_in_use(&self, name: &str) -> bool {
         let resolver = self.resolver.as_ref();
         self.serves_by_name(name)
@@ -155,7 +160,7 @@ impl Namespaces {
     pub(crate) fn find(&self, name: &str) -> Option<SharedCallbacks> {
         let handler = self.find_unwrapped(name)?;
         Some(match &self.wrapper {
-            Some(wrap) => wrap(name, handler),
+            Some(wrap) => wrap(handler),
             None => handler,
         })
     }

@@ -7,6 +7,7 @@ use roomcast_cluster::socket_ref;
 use roomcast_platform::clock::unix_time;
 use roomcast_proto::command::Join;
 use roomcast_proto::command::op::Kind;
+use roomcast_state::RoomGrant;
 
 use crate::auth::GrantTerms;
 use crate::auth::policy::{EventLimits, Rights};
@@ -67,13 +68,25 @@ impl Socket {
     /// Whether the client must reconnect, so that its resume drops a grant whose key was removed.
     /// Grants have no effect without a policy.
     pub(crate) fn has_void_grant(&self) -> bool {
-        let token = self.connection.session_token.as_ref();
-        let Some(token) = token.filter(|_| self.local.announces_removals_as_left()) else {
+        let policy = self.connection.policy.get();
+        policy.is_some_and(|it| it.covers(self.namespace())) && self.stores_void_grant()
+    }
+
+    /// Like [`Self::has_void_grant`], whether or not a policy applies.
+    pub(crate) fn stores_void_grant(&self) -> bool {
+        let Some(token) = &self.connection.session_token else {
             return false;
         };
+        let grants = self.room_grants();
+        grants.iter().any(|it| token.authenticator().is_void(it))
+    }
+
+    /// Returns the grants that have not expired.
+    pub(crate) fn room_grants(&self) -> Vec<RoomGrant> {
         let grants = self.with_session(|session| session.room_grants().to_vec());
-        let (mut grants, now_s) = (grants.iter().flatten(), unix_time().as_secs());
-        grants.any(|grant| now_s < grant.expires_s && token.is_void(grant))
+        let mut grants = grants.unwrap_or_default();
+        grants.retain(|grant| unix_time().as_secs() < grant.expires_s);
+        grants
     }
 
     /// Returns the time until the next of the client's room tokens expires.

@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::move_notice::MoveNotices;
 use crate::auth::SessionToken;
+use crate::socketio::TokenPolicy;
 
 /// A type map that holds one value per type for one connection of a socket. See
 /// [`crate::Socket::extensions`].
@@ -60,6 +61,8 @@ pub(crate) struct ConnectionState {
     read: OnceLock<Box<(Value, Reservation)>>,
     /// The client's token, if the node checks tokens.
     pub(crate) session_token: Option<Arc<SessionToken>>,
+    /// Set if the built-in handler enforces the policy's rules for rooms on the socket.
+    pub(crate) policy: OnceLock<Arc<dyn TokenPolicy>>,
     pub(crate) move_notices: MoveNotices,
     /// The application's values.
     pub(crate) extensions: Extensions,

@@ -42,7 +42,7 @@ use super::io::{Io, set_data};
 use super::operation::{Operation, OperationError};
 use super::rooms::history::{HistoryFrom, HistoryPage};
 use super::rooms::join_replay::to_command;
-use super::{Answer, Answers};
+use super::{Answer, Answers, WorkGuard};
 use crate::auth::jwt::Claims;
 
 /// One client's connection to one namespace.
@@ -76,6 +76,11 @@ pub struct Socket {
 pub(crate) struct WeakSocket(Weak<Slot>);
 
 impl WeakSocket {
+    /// Refers to the socket that a slot has or will have.
+    pub(crate) fn of(slot: &Arc<Slot>) -> Self {
+        Self(Arc::downgrade(slot))
+    }
+
     /// Returns the socket, if it has not ended.
     pub(crate) fn upgrade(&self) -> Option<Socket> {
         let slot = self.0.upgrade()?;
@@ -274,15 +279,18 @@ impl Socket {
 
     /// Leaves rooms that the policy no longer allows, and sends `left` at that position. If the
     /// leave fails, the connection is closed, and the client's resume removes the rooms.
-    pub(crate) fn leave_forbidden(&self, rooms: Vec<String>) {
+    pub(crate) fn leave_forbidden(&self, rooms: Vec<String>, work: WorkGuard) {
         let socket = self.clone();
         let leave = self.leave_because(rooms.clone(), Cause::Permission);
-        leave.issue(move |result, _| match result {
-            Ok(Completed { offset, .. }) => {
-                let at = Position::new(offset.index, offset.op);
-                (socket.local).announce_lost_permission(at, &rooms, offset.epoch);
+        leave.issue(move |result, _| {
+            match result {
+                Ok(Completed { offset, .. }) => {
+                    let at = Position::new(offset.index, offset.op);
+                    (socket.local).announce_lost_permission(at, &rooms, offset.epoch);
+                }
+                Err(_) => socket.close_for_retry(),
             }
-            Err(_) => socket.close_for_retry(),
+            drop(work);
         });
     }
 

@@ -49,7 +49,7 @@ fn an_unusable_key_is_rejected_with_its_cause_at_a_reload_too() {
         (r#"{"jwks_uri":"x"}"#.to_owned(), "OpenID configuration"),
         (String::new(), "no line starts a PEM block"),
     ] {
-        let error = Keys::public_or_withdrawn(&text).unwrap_err();
+        let error = Keys::public(&text).unwrap_err();
         assert!(error.contains(cause), "{error}");
     }
 }
@@ -64,10 +64,9 @@ fn a_key_that_names_its_algorithm_verifies_no_other() {
 }
 
 #[test]
-fn only_a_reload_can_withdraw_the_last_key() {
+fn a_key_file_needs_a_key() {
     let commented = format!("# {}", file("p256.public.pem").replace('\n', "\n# "));
     for text in [&commented, r#"{"keys":[]}"#] {
-        assert_eq!(Keys::public_or_withdrawn(text).unwrap().count(), 0);
         assert!(Keys::public(text).is_err());
     }
 }

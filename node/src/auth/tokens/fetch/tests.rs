@@ -57,10 +57,10 @@ fn good(path: &str, base: &str) -> (&'static str, String) {
 
 async fn keys(site: Site, path: &str) -> Result<Keys, String> {
     let issuer = provider(site).await + path;
-    let mut config = crate::config::ServeConfig::defaults().jwt;
+    let mut config = JwtSettings::default();
     config.issuers.push(issuer.clone());
     let client = Client::new(&config, None).unwrap();
-    client.keys(&issuer).await.map(|(keys, _)| keys)
+    client.keys(&issuer, None).await.map(|(keys, _)| keys)
 }
 
 #[tokio::test]

@@ -15,58 +15,57 @@ fn lasting_claims() -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_expires_after_its_key_is_removed_from_a_file() {
+async fn a_token_expires_after_its_key_is_removed_from_the_document() {
     const NEXT: &str = "another secret with at least 32 bytes";
     let claims = lasting_claims();
-    let secret = |key: &str| {
+    let by_secret = |key: &str| {
         (
             key.to_owned(),
             crate::auth::jwt::sign(claims.as_object().unwrap(), key),
         )
     };
-    let public = |name: &str| {
+    let by_key = |name: &str| {
         (
             file(&format!("{name}.public.pem")),
             token(&json!({ "alg": "RS256" }), &claims, name),
         )
     };
     for (is_secret, [(old, old_token), (new, new_token)]) in [
-        (true, [SECRET, NEXT].map(secret)),
-        (false, ["rsa", "rsa-next"].map(public)),
+        (true, [SECRET, NEXT].map(by_secret)),
+        (false, ["rsa", "rsa-next"].map(by_key)),
     ] {
-        let keys = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&keys, &old).unwrap();
-        let tokens = open(&JwtSettings {
-            secret_file: is_secret.then(|| keys.path().to_owned()),
-            key_file: (!is_secret).then(|| keys.path().to_owned()),
-            ..config()
-        })
-        .unwrap();
-        let verified = tokens.verify(&old_token).await.unwrap();
-        let authenticator = Authenticator::new(Arc::clone(&tokens), |_| false);
-        let usual = SessionToken::new(authenticator, verified, Duration::ZERO);
-        let reload = |text: &str| {
-            std::fs::write(&keys, text).unwrap();
+        let authenticator = Authenticator::new(None);
+        let switch = |text: &str| {
+            let tokens = open(&JwtSettings {
+                secrets: is_secret.then(|| secrets(text)).flatten(),
+                public: (!is_secret).then(|| public(text)).flatten(),
+                ..config()
+            });
+            authenticator.switch_to("", Arc::clone(&tokens), false);
             tokens
-                .secrets
-                .iter()
-                .chain(&tokens.public)
-                .all(Watched::reload_now)
         };
-        let left = |session: &SessionToken| session.deadline() - Instant::now();
-        let is_unaffected = || left(&usual) > 1000 * MINUTE;
-        assert!(!reload("invalid") && is_unaffected());
+        let tokens = switch(&old);
+        let verified = tokens.verify(&old_token).await.unwrap();
+        let settings = Some(Arc::clone(tokens.settings()));
+        let usual = SessionToken::new(authenticator.clone(), verified, settings, Duration::ZERO);
+        let left = || usual.deadline() - Instant::now();
+        let is_unaffected = || left() > 1000 * MINUTE;
+        authenticator.switch(None);
+        assert!(is_unaffected());
 
         // The second round restores the key first.
         for _ in 0..2 {
-            assert!(reload(&format!("{new}\n{old}")) && is_unaffected());
-            assert!(reload(&new));
-            assert_eq!(left(&usual), MINUTE / 2);
+            switch(&format!("{new}\n{old}"));
+            assert!(is_unaffected());
+            switch(&new);
+            assert_eq!(left(), MINUTE / 2);
             tokio::time::advance(MINUTE / 4).await;
-            assert_eq!(left(&usual), MINUTE / 4);
+            assert_eq!(left(), MINUTE / 4);
         }
         usual.replace(usual.verify_fresh(&new_token).await.unwrap());
         assert!(is_unaffected());
+        authenticator.switch_to("", None, false);
+        assert_eq!(left(), MINUTE / 2);
     }
 }
 
@@ -82,9 +81,8 @@ async fn only_a_successful_fetch_removes_the_key_of_a_provider() {
             ))
         })
     });
-    let (mut tokens, tasks) = (open(&config()).unwrap(), Tasks::new());
-    Arc::get_mut(&mut tokens).unwrap().providers.push(provider);
-    tokens.start(Arc::new(MemoryStore::default()), &tasks);
+    let (tokens, tasks) = (open_with(&config(), provider), Tasks::new());
+    tokens.start(&store(), &tasks);
     let text = token(&json!({ "alg": "RS256" }), &lasting_claims(), "rsa");
     let verified = tokens.verify(&text).await.unwrap();
     for (key, minutes, is_removed) in [

@@ -10,7 +10,6 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::*;
-use crate::auth::tokens::TokenVerifier;
 use crate::auth::{Authenticator, jwt};
 use crate::pubsub::Pubsub;
 use crate::socketio::testing::Node;
@@ -87,13 +86,11 @@ impl Handler for SlowForEve {
 #[tokio::test]
 async fn one_identity_takes_only_its_share_of_the_admission_calls() {
     const SHARE: usize = limits::ADMISSIONS_PER_USER_MAX;
-    let (secret, file) = ("s".repeat(32), tempfile::NamedTempFile::new().unwrap());
-    std::fs::write(file.path(), &secret).unwrap();
-    let tokens = TokenVerifier::from_secrets(file.path()).unwrap();
-    let authenticator = Authenticator::new(tokens, |_: &str| false);
+    let secret = "s".repeat(32);
+    let authenticator = Authenticator::with_secrets(&secret);
     let handler = SlowForEve(Arc::new((AtomicUsize::new(0), Semaphore::new(0))));
     let namespaces = Namespaces::closed().open("/", handler.clone());
-    let node = Node::start(namespaces.with_authenticator(Some(authenticator))).await;
+    let node = Node::start(namespaces.with_authenticator(authenticator)).await;
     let connect = async |name: &str| {
         let now_s = roomcast_platform::clock::unix_time().as_secs();
         let claims = json!({ "sub": name, "iat": now_s, "exp": now_s + 3600 });
