@@ -11,8 +11,6 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     /// The authority's certificate as PEM.
     pub pem: String,
-    /// The authority's certificate as DER.
-    pub der: Vec<u8>,
 }
 
 /// Generates a key on the usual curve. With the library's default, P-384, the handshakes of five
@@ -34,7 +32,6 @@ impl Authority {
         Ok(Self {
             issuer: Issuer::new(params, key),
             pem: own.pem(),
-            der: own.der().to_vec(),
         })
     }
 
@@ -43,19 +40,7 @@ impl Authority {
     /// # Errors
     /// When no certificate can be made.
     pub fn sign(&self) -> io::Result<CertifiedKey<KeyPair>> {
-        self.sign_for([])
-    }
-
-    /// Like [`Authority::sign`], for further host names.
-    ///
-    /// # Errors
-    /// When no certificate can be made.
-    pub fn sign_for(
-        &self,
-        hosts: impl IntoIterator<Item = String>,
-    ) -> io::Result<CertifiedKey<KeyPair>> {
-        let mut names = Vec::from(["localhost", "127.0.0.1"].map(str::to_owned));
-        names.extend(hosts);
+        let names = ["localhost", "127.0.0.1"].map(str::to_owned);
         let mut params = CertificateParams::new(names).map_err(io::Error::other)?;
         // OpenSSL treats a certificate as self-signed if it has the same name as its issuer.
         params.distinguished_name.push(DnType::CommonName, "node");

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 /// The namespace that the backend serves.
 pub const NAMESPACE: &str = "/app";
@@ -50,6 +50,13 @@ pub struct Record {
     pub offsets: Vec<String>,
 }
 
+/// How a backend registers.
+struct Options {
+    window: u32,
+    /// The value of the `authorization` header.
+    bearer: Option<String>,
+}
+
 /// A running backend. Dropping it stops the backend.
 #[derive(Debug)]
 pub struct TestBackend {
@@ -67,8 +74,20 @@ impl TestBackend {
     /// Starts a backend that accepts `window` concurrent calls.
     #[must_use]
     pub fn with_window(nodes: Vec<SocketAddr>, window: u32) -> Self {
+        let bearer = None;
+        Self::spawn(nodes, Options { window, bearer })
+    }
+
+    /// Starts a backend that presents an API token.
+    #[must_use]
+    pub fn with_token(nodes: Vec<SocketAddr>, token: &str) -> Self {
+        let (window, bearer) = (0, Some(format!("Bearer {token}")));
+        Self::spawn(nodes, Options { window, bearer })
+    }
+
+    fn spawn(nodes: Vec<SocketAddr>, options: Options) -> Self {
         let record = Arc::new(Mutex::new(Record::default()));
-        let task = tokio::spawn(run(nodes, window, Arc::clone(&record)));
+        let task = tokio::spawn(run(nodes, options, Arc::clone(&record)));
         Self { record, task }
     }
 
@@ -89,9 +108,9 @@ impl Drop for TestBackend {
     }
 }
 
-async fn run(nodes: Vec<SocketAddr>, window: u32, record: Arc<Mutex<Record>>) {
+async fn run(nodes: Vec<SocketAddr>, options: Options, record: Arc<Mutex<Record>>) {
     for node in nodes.iter().cycle() {
-        if let Err(status) = serve(*node, window, &record).await {
+        if let Err(status) = serve(*node, &options, &record).await {
             println!("a backend's stream to {node} ended: {status}");
         }
         sleep(DIAL_PAUSE).await;
@@ -99,7 +118,7 @@ async fn run(nodes: Vec<SocketAddr>, window: u32, record: Arc<Mutex<Record>>) {
 }
 
 /// Serves until the stream ends.
-async fn serve(node: SocketAddr, window: u32, record: &Mutex<Record>) -> Result<(), Status> {
+async fn serve(node: SocketAddr, options: &Options, record: &Mutex<Record>) -> Result<(), Status> {
     let dialling = BackendClient::connect(format!("http://{node}"));
     let dialled = tokio::time::timeout(DIAL_WITHIN, dialling).await;
     let dialled = dialled.map_err(|_| Status::deadline_exceeded("the dial"))?;
@@ -112,14 +131,16 @@ async fn serve(node: SocketAddr, window: u32, record: &Mutex<Record>) -> Result<
             admits: true,
             ..Registration::default()
         }],
-        window,
+        window: options.window,
         ..Hello::default()
     };
     say(&said, from_backend::Message::Hello(hello)).await?;
-    let mut heard: Streaming<ToBackend> = client
-        .serve(ReceiverStream::new(saying))
-        .await?
-        .into_inner();
+    let mut request = Request::new(ReceiverStream::new(saying));
+    if let Some(bearer) = &options.bearer {
+        let value = bearer.parse().expect("the token is a valid header");
+        request.metadata_mut().insert("authorization", value);
+    }
+    let mut heard: Streaming<ToBackend> = client.serve(request).await?.into_inner();
     while let Some(message) = heard.message().await? {
         let call = message.call;
         let Some(message) = message.message else {

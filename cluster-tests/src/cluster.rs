@@ -1,22 +1,29 @@
 //! Starts, inspects, kills and restarts a cluster of real node processes on loopback.
 //!
+//! - `apply`: creates the cluster and changes its document.
+//! - `document`: the document and its files.
 //! - `launch`: the command line of a node.
 //! - `spec`: the specification of a cluster.
 
+mod apply;
+mod document;
 mod launch;
 mod spec;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
+pub use self::apply::ApplyOutcome;
+pub use self::document::Document;
 pub use self::launch::{CLUSTER_SECRET, Role};
 pub use self::spec::ClusterSpec;
 use crate::credentials::{Credentials, Endpoint};
@@ -112,6 +119,18 @@ pub struct Cluster {
     pub disks: Vec<Disk>,
     /// See [`ClusterSpec::credentials`].
     pub credentials: Option<Arc<Credentials>>,
+    /// The document with which the cluster is created. Later changes do not update it.
+    pub document: Document,
+    /// The secret of `roomcast apply`.
+    pub secret: String,
+    /// The mode of `roomcast apply`.
+    pub is_production: bool,
+    /// See [`ClusterSpec::predates_apply`].
+    predates_apply: bool,
+    /// The indexes whose latest process was started as a member.
+    members: BTreeSet<usize>,
+    /// The number of calls of [`Cluster::new_folder`].
+    folders: AtomicUsize,
     /// Data directories and output.
     folder: TempDir,
     /// See [`ClusterSpec::node_within`].
@@ -136,7 +155,7 @@ pub fn temporary_folder(within: Option<&Path>) -> io::Result<TempDir> {
 }
 
 impl Cluster {
-    /// Starts all nodes and waits until each is ready.
+    /// Starts all nodes, applies the document, and waits until each node is ready.
     ///
     /// # Errors
     /// When a node cannot be started or is not ready in time.
@@ -146,14 +165,16 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts the nodes of a cluster from [`Cluster::prepare`], and waits until each is ready.
+    /// Like [`Cluster::start`], for a cluster from [`Cluster::prepare`].
     ///
     /// # Errors
     /// When a node cannot be started or is not ready in time.
     pub async fn run(&mut self, spec: &ClusterSpec) -> io::Result<()> {
+        self.document = spec.document.clone();
         for index in 0..spec.founders.unwrap_or(spec.nodes + spec.gateways) {
             self.start_as(index, spec, &Role::of(spec, index))?;
         }
+        self.create().await?;
         self.wait_all_ready().await
     }
 
@@ -200,6 +221,12 @@ impl Cluster {
             addrs,
             disks,
             credentials: spec.credentials.clone(),
+            document: spec.document.clone(),
+            secret: spec.common_secret.clone(),
+            is_production: spec.is_production,
+            predates_apply: spec.predates_apply,
+            members: BTreeSet::new(),
+            folders: AtomicUsize::new(0),
             folder,
             node_within,
             has_client_tls: spec

@@ -10,18 +10,17 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-use crate::authority::Authority;
-
-/// The trusted authority and the API token. The folder with the cluster's files lives as long as
+/// The trusted authorities and the API token. The folder with the cluster's files lives as long as
 /// this value.
 pub struct Credentials {
-    /// Trusts the authority of the client and API ports. Their certificate is valid for `localhost`
-    /// and `127.0.0.1`.
+    /// Trusts the authorities of the nodes and of HAProxy. Their certificates are valid for
+    /// `localhost` and `127.0.0.1`.
     pub tls: Arc<ClientConfig>,
-    /// The authority's certificate as PEM.
+    /// The authorities' certificates as PEM.
     pub ca_pem: String,
     /// An API token with all scopes.
     pub api_token: String,
@@ -37,15 +36,17 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Creates an API token, and writes it and the authority's certificate into the folder.
-    pub(crate) fn new(authority: &Authority, folder: TempDir) -> io::Result<Self> {
+    /// Creates an API token, and writes it and the authorities' certificates into the folder.
+    pub(crate) fn new(ca_pem: String, folder: TempDir) -> io::Result<Self> {
         let mut roots = RootCertStore::empty();
-        let added = roots.add(authority.der.clone().into());
-        added.map_err(io::Error::other)?;
+        for certificate in CertificateDer::pem_slice_iter(ca_pem.as_bytes()) {
+            let added = roots.add(certificate.map_err(io::Error::other)?);
+            added.map_err(io::Error::other)?;
+        }
         let tls = ClientConfig::builder().with_root_certificates(roots);
         let credentials = Self {
             tls: Arc::new(tls.with_no_client_auth()),
-            ca_pem: authority.pem.clone(),
+            ca_pem,
             api_token: format!(
                 "{:032x}{:032x}",
                 rand::random::<u128>(),

@@ -1,17 +1,16 @@
 //! Signs client tokens.
 
 use std::io;
-use std::path::Path;
 
 use ring::hmac;
 use ring::rand::SystemRandom;
-use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use roomcast_proto::engineio::base64;
 use serde_json::{Value, json};
 use tokio_rustls::rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-/// The content of a node's `--jwt-secret-file`.
+/// The content of a document's `jwt_secret_file`.
 pub const SECRET: &str = "a secret of the tests, of thirty-two bytes or more";
 
 fn now_s() -> u64 {
@@ -25,13 +24,13 @@ pub fn yesterday() -> u64 {
     now_s() - 86_400
 }
 
-/// An `exp` that outlasts every test, and is within a node's default `jwt_lifetime_max`.
+/// An `exp` that outlasts every test, and is within the default `jwt_lifetime_max`.
 #[must_use]
 pub fn tomorrow() -> u64 {
     now_s() + 86_400
 }
 
-/// The value of a node's `--jwt-audience`.
+/// The value of a document's `jwt_audience`.
 pub const AUDIENCE: &str = "tests";
 
 /// A token for [`AUDIENCE`] with these claims, signed with [`SECRET`]. By default, it was issued
@@ -49,44 +48,36 @@ pub fn sign(claims: &Value) -> String {
 /// Like [`sign`], but adds no claim.
 #[must_use]
 pub fn sign_exactly(claims: &Value) -> String {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes());
+    sign_with(SECRET, claims)
+}
+
+/// Like [`sign_exactly`], with another secret.
+#[must_use]
+pub fn sign_with(secret: &str, claims: &Value) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
     token("HS256", claims, |signed| {
         hmac::sign(&key, signed).as_ref().to_vec()
     })
 }
 
-/// Signs RS256 tokens with the key of the node's unit tests, because ring cannot generate RSA keys.
+/// Signs ES256 tokens with the key that `roomcast init` writes.
 #[derive(Debug)]
-pub(crate) struct RsaSigner {
-    /// The content of a node's `--jwt-key-file`.
-    pub(crate) public_pem: String,
-    pair: RsaKeyPair,
-}
+pub(crate) struct Es256Signer(EcdsaKeyPair);
 
-impl RsaSigner {
-    pub(crate) fn load() -> io::Result<Self> {
-        let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node/testdata/jwt");
-        let private = std::fs::read(keys.join("for-tests-only.rsa.pem"))?;
-        let private = PrivatePkcs8KeyDer::from_pem_slice(&private).map_err(io::Error::other)?;
-        let pair = RsaKeyPair::from_pkcs8(private.secret_pkcs8_der());
-        Ok(Self {
-            public_pem: std::fs::read_to_string(keys.join("rsa.public.pem"))?,
-            pair: pair.map_err(|error| io::Error::other(error.to_string()))?,
-        })
+impl Es256Signer {
+    pub(crate) fn new(pem: &str) -> io::Result<Self> {
+        let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).map_err(io::Error::other)?;
+        let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.secret_pkcs8_der(), &random);
+        pair.map(Self)
+            .map_err(|error| io::Error::other(error.to_string()))
     }
 
     pub(crate) fn sign(&self, claims: &Value) -> String {
-        token("RS256", claims, |signed| {
-            let mut signature = vec![0; self.pair.public().modulus_len()];
-            self.pair
-                .sign(
-                    &RSA_PKCS1_SHA256,
-                    &SystemRandom::new(),
-                    signed,
-                    &mut signature,
-                )
-                .expect("the signature has the length of the modulus");
-            signature
+        token("ES256", claims, |signed| {
+            let signature = self.0.sign(&SystemRandom::new(), signed);
+            let signature = signature.expect("the system has random numbers");
+            signature.as_ref().to_vec()
         })
     }
 }

@@ -24,7 +24,7 @@
 //! - `chaos`: random fault injection.
 //! - `churn`: short-lived clients.
 //! - `client`: the common interface of all clients.
-//! - `cluster`: a cluster of node processes.
+//! - `cluster`: a cluster of node processes, and its document.
 //! - `consumer`: a consumer of the lifecycle stream.
 //! - `credentials`: TLS and the API token of a cluster that requires them.
 //! - `data_files`: a node's files, and flipped bits in them.

@@ -3,7 +3,8 @@
 //!
 //! The initial cluster list contains the mesh's addresses, and the mesh identifies a caller by its
 //! secret. Nodes also advertise their own addresses, which would bypass a cut. Each node
-//! therefore has its own secret, and accepts only that and the mesh's.
+//! therefore has its own secret, and accepts only that and the mesh's. The first node and
+//! `roomcast apply` use the mesh's secret, so every node can decrypt the document.
 //!
 //! A cut route behaves like a network that drops packets: only timeouts reveal it. TCP needs both
 //! directions, so a one-way failure appears as a node that can be called but cannot call.
@@ -47,7 +48,7 @@ struct Node {
 #[derive(Clone)]
 struct Ends {
     tls: MemberTls,
-    /// The mesh's secret, and then each node's.
+    /// Each node's secret. The first is also the mesh's.
     secrets: ClusterSecret,
 }
 
@@ -69,13 +70,15 @@ impl Mesh {
         round_trip: impl Fn(usize) -> Duration,
     ) -> io::Result<(Cluster, Self)> {
         let mut cluster = Cluster::prepare(spec)?;
-        let (own, mut spec) = (random_secret(), spec.clone());
+        let (own, mut spec) = (spec.common_secret.clone(), spec.clone());
         let (mut nodes, mut listeners) = (Vec::new(), Vec::new());
         let mut secrets = vec![own.clone()];
         for index in 0..cluster.addrs.len() {
-            let secret = random_secret();
-            spec = spec.secret(index, &format!("{secret},{own}"));
-            secrets.push(secret);
+            if index > 0 {
+                let secret = random_secret();
+                spec = spec.secret(index, &format!("{secret},{own}"));
+                secrets.push(secret);
+            }
             let listener = TcpListener::bind(loopback(0)).await?;
             cluster.addrs[index].known = listener.local_addr()?;
             listeners.push(listener);
@@ -144,7 +147,7 @@ async fn accept(listener: TcpListener, to: usize, nodes: Arc<Vec<Node>>, ends: E
 async fn carry(stream: TcpStream, nodes: &[Node], to: usize, ends: Ends) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let caller = ends.tls.accept(stream).await?;
-    let from = proved_secret(&caller, &ends.secrets).and_then(|place| place.checked_sub(1));
+    let from = proved_secret(&caller, &ends.secrets);
     let from = from.ok_or(io::ErrorKind::PermissionDenied)?;
     let route = &nodes[to].from[from];
     let mut mode = route.subscribe();

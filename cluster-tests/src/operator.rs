@@ -118,6 +118,7 @@ impl Operator {
         for index in 0..founders {
             cluster.start_as(index, &operator.spec, &operator.role(index))?;
         }
+        cluster.create().await?;
         operator.wait_ready(&cluster).await?;
         Ok((operator, cluster))
     }

@@ -219,7 +219,7 @@ impl NodeProcess {
         self.signal(Signal::SIGTERM)
     }
 
-    /// Sends SIGHUP, which makes a node reload its configuration.
+    /// Sends SIGHUP, which a node ignores.
     ///
     /// # Errors
     /// When the signal cannot be sent.

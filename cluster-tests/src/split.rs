@@ -69,7 +69,8 @@ impl OldCell<'_> {
     }
 }
 
-/// Runs `roomcast restore --split` for all members of a new cell, which [`Cluster::run`] starts.
+/// Runs `roomcast restore --split` for all members of a new cell, which [`Cluster::run`] starts
+/// and gives its document.
 pub async fn restore(spec: &ClusterSpec, backup: &Path) -> io::Result<Cluster> {
     let cell = Cluster::prepare(spec)?;
     let member = |index: usize| format!("{}={}", index + 1, cell.addrs[index].peer);

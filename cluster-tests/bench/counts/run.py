@@ -114,7 +114,7 @@ class Pass:
 
     def run(self, operations: list[Operation]) -> Iterator[tuple[Operation, Costs]]:
         for command, sharing in itertools.groupby(operations, self.command):
-            with start_cluster(command) as nodes:
+            with start_cluster(self.binary.resolve(), command) as nodes:
                 with Clients(nodes) as clients:
                     clients.at_leader()
                     busy_group = max(nodes[0].groups(), key=lambda group: group["connected"])["group"]

@@ -29,10 +29,12 @@ mod search;
 mod workloads;
 
 use std::io;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::ClusterSpec;
+use roomcast_cluster_tests::process::roomcast_binary;
 use tokio::runtime::Builder;
 
 use crate::customers::{bounded, cells, neighbours, split};
@@ -44,10 +46,17 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// Time for allocators and logs to settle.
 const REST: Duration = Duration::from_secs(3);
 
+/// Whether the measured program is a release without `roomcast apply`.
+static PREDATES_APPLY: LazyLock<bool> = LazyLock::new(|| {
+    let help = roomcast_binary().and_then(|it| Command::new(it).args(["apply", "-h"]).output());
+    help.is_ok_and(|output| !output.status.success())
+});
+
 /// A cluster whose nodes exit with this program, however it ends.
 fn spec_of(count: usize) -> ClusterSpec {
     ClusterSpec {
         is_bound: true,
+        predates_apply: *PREDATES_APPLY,
         ..ClusterSpec::new(count)
     }
 }

@@ -52,7 +52,7 @@ impl Role {
 
 impl Cluster {
     /// Starts a process at an index whose process is down, or at the first index that has had none.
-    /// Does not wait until it is ready.
+    /// Does not wait until it is ready. The first members then need [`Cluster::create`].
     ///
     /// # Errors
     /// When it cannot be started.
@@ -67,6 +67,10 @@ impl Cluster {
             Some(earlier) => *earlier = process,
             None => self.nodes.push(process),
         }
+        match role {
+            Role::Gateway { .. } => self.members.remove(&index),
+            Role::Listed { .. } | Role::Seeded { .. } => self.members.insert(index),
+        };
         Ok(())
     }
 
@@ -92,6 +96,24 @@ impl Cluster {
         }
     }
 
+    /// The flags that give the document to a release without `roomcast apply`.
+    fn document_as_flags(&self) -> io::Result<Vec<String>> {
+        let (mut document, folder) = (self.document.clone(), self.new_folder());
+        if !document.policy.is_empty() {
+            document = document.file("policy_file", &self.document.policy);
+        }
+        document.write(&folder)?;
+        let flag = |(key, value): (&String, &String)| match key.ends_with("_file") {
+            true => format!(
+                "--{}={}",
+                key.replace('_', "-"),
+                folder.join(value).display()
+            ),
+            false => format!("--{}={value}", key.replace('_', "-")),
+        };
+        Ok(document.settings.iter().map(flag).collect())
+    }
+
     fn launch(&self, index: usize, spec: &ClusterSpec, role: &Role) -> io::Result<Launch> {
         let number = index + 1;
         let addrs = self.addrs[index];
@@ -104,11 +126,13 @@ impl Cluster {
         for (name, value) in self.role_flags(index, role).into_iter().chain(ports) {
             args.extend([name.to_owned(), value]);
         }
+        if !spec.is_production {
+            args.extend(["--mode", "development"].map(str::to_owned));
+        }
+        if spec.predates_apply {
+            args.extend(self.document_as_flags()?);
+        }
         args.extend(spec.flags.iter().cloned());
-        args.extend_from_slice(match role {
-            Role::Gateway { .. } => &spec.gateway_flags,
-            Role::Listed { .. } | Role::Seeded { .. } => &spec.member_flags,
-        });
         args.extend(spec.node_flags.get(&index).into_iter().flatten().cloned());
         let mut binary = spec.binary.clone().map_or_else(roomcast_binary, Ok)?;
         if let Some(files) = spec.open_files {
@@ -117,11 +141,8 @@ impl Cluster {
             args.splice(..0, shell.into_iter().chain(program));
             binary = PathBuf::from("/bin/sh");
         }
-        let secret = spec
-            .secrets
-            .get(&index)
-            .map_or(CLUSTER_SECRET, String::as_str);
-        let mut env = vec![("ROOMCAST_SECRET".to_owned(), secret.to_owned())];
+        let secret = spec.secrets.get(&index).unwrap_or(&spec.common_secret);
+        let mut env = vec![("ROOMCAST_SECRET".to_owned(), secret.clone())];
         env.extend(spec.env.iter().cloned());
         let launch = Launch {
             name: format!("node {number}"),

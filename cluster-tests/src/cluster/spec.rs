@@ -1,10 +1,12 @@
-//! The specification of a cluster: its nodes, their flags and their disks.
+//! The specification of a cluster: its document, its nodes, their flags and their disks.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::{CLUSTER_SECRET, Document};
 use crate::credentials::Credentials;
+use crate::jwt;
 
 /// The parameters with which a cluster starts.
 #[derive(Debug, Clone)]
@@ -16,12 +18,15 @@ pub struct ClusterSpec {
     /// With seeds, the number of nodes that bootstrap the cluster. No node is given an id, and the
     /// remaining nodes start with `Cluster::join`.
     pub founders: Option<usize>,
+    /// The mode of the nodes and of the document. Production mode needs no flag.
+    pub is_production: bool,
+    /// The document with which the cluster is created.
+    pub document: Document,
+    /// Set by a benchmark whose program is older than `roomcast apply`. Its nodes get the document
+    /// as flags.
+    pub predates_apply: bool,
     /// Flags of every node, as alternating names and values.
     pub flags: Vec<String>,
-    /// Additional flags of every member.
-    pub member_flags: Vec<String>,
-    /// Additional flags of every gateway.
-    pub gateway_flags: Vec<String>,
     /// Additional flags of single nodes, by index from 0. They follow the common flags.
     pub node_flags: BTreeMap<usize, Vec<String>>,
     /// The parent of the data directories. The default is the temporary directory.
@@ -36,7 +41,9 @@ pub struct ClusterSpec {
     pub binary: Option<PathBuf>,
     /// Added to the environment of every node.
     pub env: Vec<(String, String)>,
-    /// The secrets of the nodes that do not have the usual one, by index.
+    /// The secret of the nodes and of `roomcast apply`.
+    pub common_secret: String,
+    /// The secrets of the nodes that do not have the common one, by index.
     pub secrets: BTreeMap<usize, String>,
     /// Whether nodes exit with this program. See [`crate::process::Launch::bound_node`].
     pub is_bound: bool,
@@ -48,14 +55,14 @@ impl ClusterSpec {
     /// `nodes` nodes in development mode.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
-        let flags = vec!["--mode".to_owned(), "development".to_owned()];
         Self {
             nodes,
             gateways: 0,
             founders: None,
-            flags,
-            member_flags: Vec::new(),
-            gateway_flags: Vec::new(),
+            is_production: false,
+            document: Document::default(),
+            predates_apply: false,
+            flags: Vec::new(),
             node_flags: BTreeMap::new(),
             within: None,
             node_within: BTreeMap::new(),
@@ -63,6 +70,7 @@ impl ClusterSpec {
             disk_bytes: None,
             binary: None,
             env: Vec::new(),
+            common_secret: CLUSTER_SECRET.to_owned(),
             secrets: BTreeMap::new(),
             is_bound: false,
             credentials: None,
@@ -82,6 +90,43 @@ impl ClusterSpec {
             founders: Some(founders),
             ..self
         }
+    }
+
+    /// Switches to production mode.
+    #[must_use]
+    pub fn production(self) -> Self {
+        Self {
+            is_production: true,
+            ..self
+        }
+    }
+
+    /// Sets a key of the document. See [`Document::setting`].
+    #[must_use]
+    pub fn setting(self, key: &str, value: &str) -> Self {
+        let document = self.document.setting(key, value);
+        Self { document, ..self }
+    }
+
+    /// Makes a key of the document name a file with this content.
+    #[must_use]
+    pub fn file(self, key: &str, content: &str) -> Self {
+        let document = self.document.file(key, content);
+        Self { document, ..self }
+    }
+
+    /// Replaces the policy's tables in the document.
+    #[must_use]
+    pub fn policy(self, tables: &str) -> Self {
+        let document = self.document.policy(tables);
+        Self { document, ..self }
+    }
+
+    /// Makes the document accept the tokens of [`crate::jwt::sign`].
+    #[must_use]
+    pub fn client_tokens(self) -> Self {
+        self.setting("jwt_audience", jwt::AUDIENCE)
+            .file("jwt_secret_file", jwt::SECRET)
     }
 
     /// Adds a flag for all nodes.

@@ -1,8 +1,9 @@
-//! The reference deployment: the configuration that docs/guides/production.md recommends, read from
-//! that page at run time.
+//! The reference deployment: the files that `roomcast init` writes, with the policy that
+//! docs/guides/production.md appends. Both are read at run time.
 //!
-//! It has three members and a gateway in production mode, TLS on all ports, RS256 tokens, a
-//! namespace per customer and room rules. Only addresses and paths differ from the page.
+//! It has three members and a gateway in production mode, TLS on all ports, ES256 tokens, a
+//! namespace per customer and room rules. It adds limits for each customer, and an API token with
+//! all scopes.
 //!
 //! ```no_run
 //! # async fn example() -> std::io::Result<()> {
@@ -31,37 +32,35 @@
 //! # }
 //! ```
 //!
-//! To act between the starts of the nodes, use [`Cluster::prepare`] and [`Cluster::start_as`].
+//! To act between the starts of the nodes, use [`Cluster::prepare`], [`Cluster::start_as`] and
+//! [`Cluster::create`].
 //!
 //! - `checks`: the final checks of a user's client.
-//! - `page`: the files of the production guide.
+//! - `guide`: the files of the production guide.
 //! - `presence`: a room's members, from presence diffs.
 //! - `user`: a client with tokens, metadata and presence.
 //! - `visitor`: short visits of users and strangers.
 
 mod checks;
-mod page;
+mod guide;
 mod presence;
 mod user;
 mod visitor;
 
-use std::fs::{self, Permissions};
-use std::io;
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
 use serde_json::{Value, json};
 
-use self::page::Page;
+use self::guide::{Guide, NAME};
 pub use self::presence::MemberList;
 pub use self::user::{Login, Observed, User};
 pub use self::visitor::Visitor;
 use crate::authority::Authority;
-use crate::cluster::{Cluster, ClusterSpec, temporary_folder};
+use crate::cluster::{Cluster, ClusterSpec, Document, temporary_folder};
 use crate::credentials::Credentials;
-use crate::jwt::RsaSigner;
+use crate::jwt::Es256Signer;
 use crate::load_balancer::{LoadBalancer, Program};
 
 /// The number of members. They have the first indexes.
@@ -71,20 +70,27 @@ pub const GATEWAY: usize = MEMBERS;
 /// The number of members and gateways.
 pub const NODES: usize = MEMBERS + 1;
 
-/// What a test adds to the page's files. Flags and variables go into the [`ClusterSpec`].
+/// HAProxy's certificate and key.
+const PUBLIC_PEM: &str = "public.pem";
+/// Follows the node configuration. The metrics need a token, and one customer cannot fill a node.
+const NODE_LIMITS: &str = "\napi_open = 'none'\n[engine]\npublishes_per_namespace = 500\n";
+/// Per customer. With the default, a few customers would fill the disks of the tests.
+const RETENTION_BYTES: &str = "64MiB";
+
+/// What a test adds to the guide's files. Settings, flags and variables go into the
+/// [`ClusterSpec`].
 #[derive(Debug, Clone, Default)]
 pub struct Additions {
-    /// Appended to the policy file. Lines before the first table belong to `["/org-{org}"]`.
+    /// Appended to the policy. Lines before the first table belong to `["/org-{org}"]`.
     pub policy: String,
-    /// Further lines of `[cluster.retention_by_room]`. The flag would replace the page's rules.
-    pub room_rules: String,
 }
 
 /// The files and keys of one deployment. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Reference {
-    page: Arc<Page>,
-    signer: Arc<RsaSigner>,
+    guide: Arc<Guide>,
+    spec: Arc<ClusterSpec>,
+    signer: Arc<Es256Signer>,
     credentials: Arc<Credentials>,
 }
 
@@ -95,46 +101,43 @@ pub fn namespace(org: &str) -> String {
 }
 
 impl Reference {
-    /// Writes the page's files, with new certificates and a new API token. Starts nothing.
+    /// Writes the guide's files, with new keys and a new API token. Starts nothing.
     ///
     /// # Errors
-    /// When the page lacks a file, or a file cannot be written.
+    /// When `roomcast init` fails, a file lacks an expected part, or a file cannot be written.
     pub fn create(additions: &Additions) -> io::Result<Self> {
-        let (page, signer) = (Page::read()?, RsaSigner::load()?);
-        let service = Authority::new()?;
-        let credentials = Credentials::new(&service, temporary_folder(None)?)?;
-        let folder = credentials.folder();
-        for (name, text) in [
-            ("node.toml", page.member(&additions.room_rules)?),
-            ("gateway.toml", page.gateway(&additions.room_rules)?),
-            ("policy.toml", page.policy(&additions.policy)),
-            ("jwt.pub", signer.public_pem.clone()),
-            ("api-tokens", format!("ops all {}\n", credentials.api_token)),
-        ] {
-            fs::write(folder.join(name), text)?;
-        }
-        issue(&service, &folder.join("service"))?;
+        let (folder, public) = (temporary_folder(None)?, Authority::new()?);
+        let guide = Guide::init(folder.path())?;
+        let (config, issued) = (folder.path().join("node.toml"), public.sign()?);
+        fs::write(&config, guide.node()? + NODE_LIMITS)?;
+        let pem = issued.cert.pem() + &issued.signing_key.serialize_pem();
+        fs::write(folder.path().join(PUBLIC_PEM), pem)?;
+        let credentials = Credentials::new(guide.read("ca.pem")? + &public.pem, folder)?;
+        let (tokens, own) = (guide.read("secrets/api-tokens")?, &credentials.api_token);
+        let document = Document::of(&(guide.document()? + &additions.policy))
+            .setting("retention_bytes", RETENTION_BYTES)
+            .file("jwt_key_file", &guide.read("secrets/jwt.pub")?)
+            .file("api_token_file", &format!("{tokens}\nops all {own}\n"));
+        let credentials = Arc::new(credentials);
+        let spec = ClusterSpec {
+            document,
+            common_secret: guide.secret()?,
+            credentials: Some(Arc::clone(&credentials)),
+            ..ClusterSpec::new(MEMBERS).gateways(NODES - MEMBERS)
+        };
+        let spec = spec.flag("--config", &config.display().to_string());
         Ok(Self {
-            page: Arc::new(page),
-            signer: Arc::new(signer),
-            credentials: Arc::new(credentials),
+            signer: Arc::new(Es256Signer::new(&guide.read("secrets/jwt.key")?)?),
+            guide: Arc::new(guide),
+            spec: Arc::new(spec.production()),
+            credentials,
         })
     }
 
-    /// Three members and a gateway that use the files. A flag overrides the page's setting.
+    /// Three members and a gateway that use the files. A flag or setting overrides the guide's.
     #[must_use]
     pub fn spec(&self) -> ClusterSpec {
-        let config = |name: &str| {
-            let file = self.credentials.folder().join(name);
-            vec!["--config".to_owned(), file.display().to_string()]
-        };
-        ClusterSpec {
-            flags: Vec::new(),
-            member_flags: config("node.toml"),
-            gateway_flags: config("gateway.toml"),
-            credentials: Some(Arc::clone(&self.credentials)),
-            ..ClusterSpec::new(MEMBERS).gateways(NODES - MEMBERS)
-        }
+        ClusterSpec::clone(&self.spec)
     }
 
     /// The TLS configuration for the client ports, the API ports and HAProxy, and the API token.
@@ -144,7 +147,7 @@ impl Reference {
     }
 
     /// Signs a client token. Adds `aud`, `iat` and `exp`, unless `claims` has them. The policy
-    /// needs `sub` and `org`. A signature takes about a millisecond of CPU time.
+    /// needs `sub` and `org`.
     ///
     /// # Panics
     /// When `claims` is not an object.
@@ -152,7 +155,7 @@ impl Reference {
     pub fn token(&self, claims: &Value, lifetime: Duration) -> String {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let (issued, expires) = (now.as_secs(), (now + lifetime).as_secs());
-        let mut all = json!({ "aud": self.page.audience, "iat": issued, "exp": expires });
+        let mut all = json!({ "aud": NAME, "iat": issued, "exp": expires });
         for (name, value) in claims.as_object().expect("claims are an object") {
             all[name] = value.clone();
         }
@@ -165,18 +168,8 @@ impl Reference {
     /// When HAProxy is not installed, or does not start.
     pub async fn haproxy(&self, cluster: &Cluster) -> io::Result<LoadBalancer> {
         let nodes = &cluster.clients()[..NODES];
-        let configuration = |front| self.page.haproxy(front, nodes, &self.credentials);
+        let public = self.credentials.folder().join(PUBLIC_PEM);
+        let configuration = |front| self.guide.haproxy(front, nodes, &public);
         LoadBalancer::start_with(Program::Haproxy, configuration).await
     }
-}
-
-/// Writes a certificate for all nodes as `.crt`, its key as `.key`, and both as `.pem`.
-fn issue(authority: &Authority, stem: &Path) -> io::Result<()> {
-    let names = (1..=NODES).map(|number| format!("node{number}.acme.example"));
-    let issued = authority.sign_for(names)?;
-    let (certificate, key) = (issued.cert.pem(), issued.signing_key.serialize_pem());
-    fs::write(stem.with_extension("pem"), format!("{certificate}{key}"))?;
-    fs::write(stem.with_extension("crt"), certificate)?;
-    fs::write(stem.with_extension("key"), key)?;
-    fs::set_permissions(stem.with_extension("key"), Permissions::from_mode(0o600))
 }

@@ -2,12 +2,10 @@
 //! objects that look like binary placeholders, and membership commands that a proxy forwards.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use ring::hmac;
-use roomcast::ServeConfig;
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Document};
 use roomcast_cluster_tests::jwt::{tomorrow, yesterday};
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::engineio::base64;
@@ -16,7 +14,9 @@ use roomcast_testkit::wire::BINARY;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
+
+use crate::backup::roomcast;
 
 const LATER: Duration = Duration::from_secs(60);
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
@@ -28,20 +28,6 @@ const COMMENTS: [&str; 6] = [
     "// Roomcast secrets, one per line, newest first",
     "; Roomcast secrets, one per line, newest first",
 ];
-
-fn production(nodes: usize) -> ClusterSpec {
-    let flags = vec!["--mode".to_owned(), "production".to_owned()];
-    ClusterSpec {
-        flags,
-        ..ClusterSpec::new(nodes)
-    }
-}
-
-fn write(folder: &Path, name: &str, text: &str) -> String {
-    let path = folder.join(name);
-    std::fs::write(&path, text).unwrap();
-    path.to_str().unwrap().to_owned()
-}
 
 /// The status of a POST request with one more header line.
 async fn post(api: SocketAddr, path: &str, header: &str, body: &str) -> u16 {
@@ -88,17 +74,13 @@ async fn is_jwt_secret(cluster: &Cluster, secret: &str) -> bool {
 
 #[tokio::test]
 async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
-    let folder = tempfile::tempdir().unwrap();
     let comments = COMMENTS.join("\n");
-    let file = write(folder.path(), "secrets", &format!("{comments}\n{SECRET}\n"));
-    let line = format!("ops all {SECRET}\n");
-    let tokens = write(folder.path(), "tokens", &format!("{comments}\n{line}"));
-    let policy = write(folder.path(), "policy", "[\"/\"]\n\"lobby\" = \"join\"\n");
-    let spec = production(1)
-        .flag("--api-token-file", &tokens)
-        .flag("--jwt-audience", "a")
-        .flag("--jwt-secret-file", &file)
-        .flag("--policy-file", &policy);
+    let spec = ClusterSpec::new(1)
+        .production()
+        .file("api_token_file", &format!("{comments}\nops all {SECRET}\n"))
+        .setting("jwt_audience", "a")
+        .file("jwt_secret_file", &format!("{comments}\n{SECRET}\n"))
+        .policy("['/']\nlobby = 'join'");
     let cluster = Cluster::start(&spec).await.unwrap();
     assert!(is_api_token(&cluster, SECRET).await);
     assert!(is_jwt_secret(&cluster, SECRET).await);
@@ -107,47 +89,43 @@ async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
         assert!(!is_jwt_secret(&cluster, comment).await, "{comment}");
     }
 
-    write(folder.path(), "secrets", &format!("# {SECRET}\n"));
-    write(folder.path(), "tokens", &format!("# {line}"));
-    let withdrawn = async {
-        while is_api_token(&cluster, SECRET).await || is_jwt_secret(&cluster, SECRET).await {
-            sleep(Duration::from_millis(200)).await;
-        }
-    };
-    timeout(LATER, withdrawn).await.unwrap();
+    let other = SECRET.to_uppercase();
+    let tokens = format!("# ops all {SECRET}\nother all {other}\n");
+    let withdrawn = (spec.document.file("api_token_file", &tokens))
+        .file("jwt_secret_file", &format!("# {SECRET}\n{other}\n"));
+    cluster.apply(&withdrawn).await.unwrap();
+    assert!(!is_api_token(&cluster, SECRET).await);
+    assert!(!is_jwt_secret(&cluster, SECRET).await);
 }
 
-#[test]
-fn a_node_does_not_start_with_json_or_only_comments_as_credentials() {
+#[tokio::test]
+async fn a_document_with_json_or_only_comments_as_credentials_is_invalid() {
     let folder = tempfile::tempdir().unwrap();
-    let check = |flag: &'static str, text: &str| {
-        let mut flags = vec![
-            ("node-id", "1".to_owned()),
-            ("data-dir", "data".to_owned()),
-            ("initial-cluster", "1=127.0.0.1:5001".to_owned()),
-            (flag, write(folder.path(), "file", text)),
-        ];
-        flags.extend((flag == "jwt-secret-file").then(|| ("jwt-audience", "a".to_owned())));
-        let config = ServeConfig::from_settings(flags);
-        config.map(drop).map_err(|errors| errors.to_string())
+    let check = async |key: &str, text: &str| {
+        let mut document = Document::default().file(key, text);
+        if key == "jwt_secret_file" {
+            document = document.setting("jwt_audience", "a");
+        }
+        let file = document.write(folder.path()).unwrap();
+        roomcast(&["apply", "--check", file.to_str().unwrap()]).await
     };
     let set = json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": SECRET }] });
     let secret = format!("whsec_{SECRET}");
-    for (flag, start) in [
-        ("jwt-secret-file", ""),
-        ("api-token-file", "ops all "),
-        ("webhook-secret-file", ""),
+    for (key, start) in [
+        ("jwt_secret_file", ""),
+        ("api_token_file", "ops all "),
+        ("webhook_secret_file", ""),
     ] {
         let commented = format!("{}\n{start}{secret}\n", COMMENTS.join("\n"));
-        assert_eq!(check(flag, &commented), Ok(()), "{flag}");
-        assert!(check(flag, &COMMENTS.join("\n")).is_err(), "{flag}");
+        assert_eq!(check(key, &commented).await.map(drop), Ok(()), "{key}");
+        assert!(check(key, &COMMENTS.join("\n")).await.is_err(), "{key}");
         for json in [
             set.to_string(),
             format!("{set:#}"),
             format!("{secret}\n{set}"),
         ] {
-            let error = check(flag, &json).unwrap_err();
-            assert!(error.contains("has JSON in line"), "{flag}: {error}");
+            let error = check(key, &json).await.unwrap_err();
+            assert!(error.contains("has JSON in line"), "{key}: {error}");
         }
     }
 }
@@ -216,7 +194,9 @@ fn a_false_placeholder_next_to_an_attachment_is_sent_as_null() {
 
 #[tokio::test]
 async fn without_tokens_a_proxy_cannot_pass_commands_on() {
-    let cluster = Cluster::start(&production(2)).await.unwrap();
+    let cluster = Cluster::start(&ClusterSpec::new(2).production())
+        .await
+        .unwrap();
     let api = cluster.addrs[0].api;
     for path in ["/v1/add-node", "/v1/remove-node", "/v1/remove-node?node=2"] {
         for header in [

@@ -83,7 +83,7 @@ async fn connect(cluster: &Cluster, node: usize) -> (Wire, String) {
 async fn events_acknowledged_by_pongs_are_dropped_early_and_resumes_stay_exact() {
     let spec = ClusterSpec::new(3)
         .flag("--ping-interval-ms", "300")
-        .flag("--retention-min", "1s");
+        .setting("retention_min", "1s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut members = Vec::new();
     for node in 0..3 {
@@ -161,7 +161,7 @@ async fn events_acknowledged_by_pongs_are_dropped_early_and_resumes_stay_exact()
 
 #[tokio::test]
 async fn events_that_every_client_acknowledges_are_dropped_before_any_ping() {
-    let spec = ClusterSpec::new(3).flag("--retention-min", "1s");
+    let spec = ClusterSpec::new(3).setting("retention_min", "1s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (mut ann, _) = connect(&cluster, 0).await;
     let (mut bob, _) = connect(&cluster, 1).await;

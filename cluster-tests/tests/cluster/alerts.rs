@@ -59,7 +59,7 @@ async fn check_harmless(cluster: &Cluster, namespaces: &[&str]) {
 #[tokio::test]
 async fn a_missing_backend_is_critical_and_a_namespace_that_only_matches_a_pattern_is_not() {
     let spec = ClusterSpec::new(1)
-        .flag("--backend-policies", "/app*=wait")
+        .setting("backends", "/app*=app")
         .env("ROOMCAST_TEST_BACKEND_WAIT", "500ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (api, client) = (cluster.addrs[0].api, cluster.addrs[0].client);
@@ -102,7 +102,7 @@ async fn an_unreachable_webhook_is_critical_and_errors_for_one_stranger_are_not(
     let hooks = ["/throws", "/proxied", "/crashes"].map(|path| format!("{path}={url}{path},"));
     let hooks = hooks.concat() + &format!("/down=http://{}", closed.local_addr().unwrap());
     let spec = ClusterSpec::new(1)
-        .flag("--webhooks", &hooks)
+        .setting("webhooks", &hooks)
         .flag("--webhook-deadline", "500ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (api, client) = (cluster.addrs[0].api, cluster.addrs[0].client);

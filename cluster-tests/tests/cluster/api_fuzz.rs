@@ -112,10 +112,7 @@ async fn fuzz(document: &str) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let program = installed(".tools/venv/bin/schemathesis").unwrap();
     // With a token file, the node must reject requests that have no token.
-    let tokens = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(tokens.path(), format!("fuzzer all {TOKEN}")).unwrap();
-    let file = tokens.path().to_str().unwrap();
-    let spec = ClusterSpec::new(1).flag("--api-token-file", file);
+    let spec = ClusterSpec::new(1).file("api_token_file", &format!("fuzzer all {TOKEN}"));
     let cluster = Cluster::start(&spec).await.unwrap();
     let examples = std::env::var("API_FUZZ_EXAMPLES").unwrap_or_else(|_| EXAMPLES.to_owned());
     std::fs::write(cluster.folder().join("openapi.json"), document).unwrap();

@@ -289,10 +289,7 @@ fn in_the_query() -> Vec<Row> {
 
 #[tokio::test]
 async fn each_invalid_request_is_rejected_with_its_status_code_and_message() {
-    let folder = tempfile::tempdir().unwrap();
-    let tokens = folder.path().join("tokens");
-    std::fs::write(&tokens, format!("tests all {TOKEN}\n")).unwrap();
-    let spec = ClusterSpec::new(1).flag("--api-token-file", tokens.to_str().unwrap());
+    let spec = ClusterSpec::new(1).file("api_token_file", &format!("tests all {TOKEN}\n"));
     let cluster = Cluster::start(&spec).await.unwrap();
     let api = cluster.addrs[0].api;
     let mut wrong = Vec::new();

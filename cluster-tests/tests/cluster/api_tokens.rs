@@ -1,7 +1,7 @@
-//! Tests authorization on the API port of a running node while its token file changes.
+//! Tests authorization on the API port of a running node while its tokens change.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,11 +14,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
-/// The node checks the file for changes every two seconds.
 const SOON: Duration = Duration::from_secs(15);
 const TOKENS: &str = "\
 billing publish billing-0123456789abcdef
@@ -116,20 +115,15 @@ fn roomcast(api: SocketAddr, tokens: &Path, command: &str) -> std::process::Outp
         .unwrap()
 }
 
-async fn start(folder: &Path) -> (Cluster, PathBuf) {
-    let tokens = folder.join("tokens");
-    std::fs::write(&tokens, TOKENS).unwrap();
-    let spec = ClusterSpec::new(1)
-        .flag("--api-token-file", tokens.to_str().unwrap())
-        .flag("--admin-ui", "/admin")
-        .flag("--api-open", "openapi");
-    (Cluster::start(&spec).await.unwrap(), tokens)
-}
-
 #[tokio::test]
 async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let (cluster, tokens) = start(folder.path()).await;
+    let spec = ClusterSpec::new(1)
+        .file("api_token_file", TOKENS)
+        .flag("--admin-ui", "/admin")
+        .flag("--api-open", "openapi");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let tokens = cluster.folder().join("tokens");
+    std::fs::write(&tokens, TOKENS).unwrap();
     let api = cluster.addrs[0].api;
     assert_eq!(publish(api, "billing").await, 200);
     let (status, body) = ask(api, "GET /v1/rooms", "billing", "").await;
@@ -157,18 +151,10 @@ async fn a_token_removed_from_the_file_is_rejected_and_its_streams_end() {
     let connected = admin_ui.connect_namespace("/admin", &login).await.unwrap();
     assert_eq!(connected.kind, '0');
 
-    // An invalid file changes nothing.
-    std::fs::write(&tokens, "short\n").unwrap();
-    while !cluster.nodes[0].output().contains("stay in effect") {
-        sleep(Duration::from_millis(100)).await;
-    }
-    assert_eq!(publish(api, "billing").await, 200);
-
-    std::fs::write(
-        &tokens,
-        "billing publish billing-0123456789abcdef\nnew all new-operator-0123456789abcdef\n",
-    )
-    .unwrap();
+    let fewer = "billing publish billing-0123456789abcdef\nnew all new-operator-0123456789abcdef\n";
+    std::fs::write(&tokens, fewer).unwrap();
+    let document = spec.document.file("api_token_file", fewer);
+    cluster.apply(&document).await.unwrap();
     let end = timeout(SOON, heard.message()).await.unwrap().unwrap_err();
     assert_eq!(end.code(), Code::Unauthenticated, "{end}");
     let mut rest = String::new();

@@ -62,7 +62,7 @@ async fn retained_events_of_mixed_batches_are_read_exactly_from_archives() {
     let spec = ClusterSpec::new(1)
         .flag("--groups", "1")
         .env("ROOMCAST_TEST_SNAPSHOT_ENTRIES", "100")
-        .flag("--retention-by-namespace", "/=1d/1d,/other=1s/1s");
+        .setting("retention_by_namespace", "/=1d/1d,/other=1s/1s");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let mail = json!({ "subscriber": "mail", "ack": "manual" });
     let mut away = Session::open(cluster.addrs[0].client, "", &mail)

@@ -105,7 +105,7 @@ async fn cluster() -> Cluster {
 }
 
 fn spec() -> ClusterSpec {
-    ClusterSpec::new(3).flag("--backend-policies", "/app=wait")
+    ClusterSpec::new(3).setting("backends", "/app=app")
 }
 
 fn senders(cluster: &Cluster, nodes: &[usize]) -> Vec<Sender> {
@@ -246,7 +246,7 @@ async fn sockets_on_other_nodes_keep_working_when_the_backends_node_is_killed() 
 #[tokio::test]
 async fn a_backend_works_through_a_thin_gateway_and_for_its_sockets() {
     let spec = ClusterSpec::new(1).gateways(2).flag("--groups", "1");
-    let spec = spec.flag("--backend-policies", "/app=wait");
+    let spec = spec.setting("backends", "/app=app");
     let cluster = Cluster::start(&spec).await.unwrap();
     kill_the_backends_node(cluster, 1, &[0, 2]).await;
 }

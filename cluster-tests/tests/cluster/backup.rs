@@ -228,8 +228,17 @@ pub(crate) async fn back_up(cluster: &Cluster) -> PathBuf {
     file
 }
 
-/// Replaces the first `members` nodes with restored ones at the same addresses.
+/// Replaces the first `members` nodes with restored ones, and applies the document again.
 pub(crate) async fn restore_in_place(cluster: &mut Cluster, members: usize, file: &Path) {
+    start_restored(cluster, members, file).await;
+    cluster.apply_again().await.unwrap();
+    for node in 0..members {
+        cluster.wait_ready(node).await.unwrap();
+    }
+}
+
+/// Starts restored nodes at the addresses of the first `members` nodes.
+pub(crate) async fn start_restored(cluster: &mut Cluster, members: usize, file: &Path) {
     for node in 0..members {
         cluster.nodes[node].kill9().unwrap();
     }
@@ -241,9 +250,13 @@ pub(crate) async fn restore_in_place(cluster: &mut Cluster, members: usize, file
     for node in 0..members {
         cluster.nodes[node].restart().unwrap();
     }
-    for node in 0..members {
-        cluster.wait_ready(node).await.unwrap();
-    }
+}
+
+/// Starts a restored or recovered node that is a cluster on its own, and applies the document.
+pub(crate) async fn start_without_document(cluster: &mut Cluster, node: usize) {
+    cluster.nodes[node].restart().unwrap();
+    cluster.apply_again().await.unwrap();
+    cluster.wait_ready(node).await.unwrap();
 }
 
 pub(crate) async fn member(cluster: &Cluster) -> Session {
@@ -313,7 +326,7 @@ async fn after_a_restore_only_offsets_within_the_backup_are_resumed() {
     let dir = dir.to_str().unwrap();
     let recovered = roomcast(&["recover", "--data-dir", dir, "--accept-missing-events"]).await;
     recovered.unwrap();
-    cluster.restart(0).await.unwrap();
+    start_without_document(&mut cluster, 0).await;
     publish(api, "e").await.unwrap();
     for (auth, next) in [(within.auth(), "b"), (back.auth(), "e")] {
         let mut session = resumed(&cluster, &auth).await.unwrap();
@@ -352,7 +365,7 @@ async fn reaches_backend(addr: SocketAddr, number: u64) {
 
 #[tokio::test]
 async fn a_backend_that_runs_across_a_restore_serves_the_new_cluster() {
-    let spec = ClusterSpec::new(3).flag("--backend-policies", "/app=wait");
+    let spec = ClusterSpec::new(3).setting("backends", "/app=app");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let backend = TestBackend::start(cluster.apis());
     reaches_backend(cluster.addrs[1].client, 0).await;
@@ -393,7 +406,7 @@ async fn recovers_from_one_disk(cluster: &mut Cluster, all: &[String], mail: &Va
     let accept = "--accept-missing-events";
     let founded = roomcast(&["recover", "--data-dir", dir, accept]).await;
     println!("{}", founded.unwrap());
-    cluster.restart(2).await.unwrap();
+    start_without_document(cluster, 2).await;
     assert_eq!(history(cluster.addrs[2].api).await, all);
     comes_back(cluster, 2, mail, all).await;
 

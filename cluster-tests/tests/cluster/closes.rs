@@ -177,7 +177,7 @@ async fn without_a_quorum_transports_are_closed_and_new_clients_get_503() {
 #[tokio::test]
 async fn a_polling_session_is_unknown_as_soon_as_its_owner_node_dies() {
     // The lease outlasts `SOON`, so a node that waited for its expiry would fail the test.
-    let spec = ClusterSpec::new(3).flag("--lease", "60s");
+    let spec = ClusterSpec::new(3).setting("lease", "60s");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let (mut polling, _) = polling_in_lobby(&cluster, 0).await;
     polling.only(cluster.addrs[1].client);

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{ApplyOutcome, Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::ports::{PortBlock, loopback};
 use roomcast_cluster_tests::process::{Launch, NodeProcess, roomcast_binary};
@@ -82,22 +82,22 @@ const WRONG: [Wrong; 18] = [
     (&[("--groups", Some("0"))], None, "", "groups"),
     (&[("--mode", Some("fast"))], None, "", "mode"),
     (&[("--role", Some("waiter"))], None, "", "role"),
-    (&[("--retention", Some("ten"))], None, "", "retention"),
+    (&[("--retention", Some("10m"))], None, "", "retention"),
     (
-        &[("--event-bytes-max", Some("5MB"))],
+        &[("--drain-timeout", Some("ten"))],
         None,
         "",
-        "event-bytes-max",
+        "drain-timeout",
     ),
     (&[("--colour", Some("red"))], None, "", "colour"),
     (
         &[],
-        Some(("ROOMCAST_RESUME_WINDOW", "soon")),
+        Some(("ROOMCAST_CONNECT_TIMEOUT", "soon")),
         "",
-        "RESUME_WINDOW",
+        "CONNECT_TIMEOUT",
     ),
     (&[], None, "colour = \"red\"\n", "colour"),
-    (&[], None, "[cluster]\nretention = \"ten\"\n", "retention"),
+    (&[], None, "[engine]\nparser = \"xml\"\n", "parser"),
 ];
 
 /// Whether the output names a key, spelled as a flag, a variable or a file key.
@@ -149,7 +149,7 @@ async fn a_node_takes_flags_variables_and_a_file_and_flags_win() {
     let data = folder.path().join("data");
     let text = format!(
         "node_id = 1\nclient_addr = \"{other}\"\napi_addr = \"{other}\"\n\
-                        data_dir = {:?}\n[cluster]\nretention = \"1m\"\n",
+                        data_dir = {:?}\n[engine]\ndrain_timeout = \"1m\"\n",
         data.display().to_string()
     );
     fs::write(&file, text).unwrap();
@@ -243,6 +243,8 @@ async fn a_cluster_bootstraps_only_when_all_initial_nodes_are_running() {
         cluster.nodes[node].restart().unwrap();
         wait_status(cluster.addrs[node].client, "/healthz", 200).await;
     }
+    let file = cluster.document.write(&cluster.new_folder()).unwrap();
+    let creating = cluster.start_apply(&file, &["--create"]).unwrap();
     sleep(Duration::from_secs(2)).await;
     for node in 0..2 {
         let ready = http::get(cluster.addrs[node].client, "/readyz")
@@ -254,6 +256,8 @@ async fn a_cluster_bootstraps_only_when_all_initial_nodes_are_running() {
         );
     }
     cluster.nodes[2].restart().unwrap();
+    let created = ApplyOutcome::of(creating).await.unwrap();
+    assert_eq!(created.code, Some(0), "{}", created.text);
     cluster.wait_all_ready().await.unwrap();
 }
 
@@ -290,8 +294,7 @@ async fn status_metrics_and_health_endpoints_respond_as_documented() {
 
 #[tokio::test]
 async fn production_mode_opens_nothing() {
-    let mut spec = ClusterSpec::new(1);
-    spec.flags.clear();
+    let spec = ClusterSpec::new(1).production();
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut wire = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
     let connected = wire.connect_namespace("/", &json!({})).await.unwrap();

@@ -76,7 +76,7 @@ async fn assert_whole_history(cluster: &Cluster) {
 async fn start_with_events(groups: &str) -> Cluster {
     let spec = ClusterSpec::new(3)
         .flag("--groups", groups)
-        .flag("--retention-min", "10m");
+        .setting("retention_min", "10m");
     let cluster = Cluster::start(&spec).await.unwrap();
     for number in 0..EVENTS {
         publish(&cluster, number).await;
@@ -208,7 +208,7 @@ async fn erase_log_ends(cluster: &mut Cluster, nodes: &[usize], first: usize) {
 async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
     let spec = ClusterSpec::new(3)
         .flag("--groups", "1")
-        .flag("--retention-min", "10m");
+        .setting("retention_min", "10m");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     erase_log_ends(&mut cluster, &[2], 0).await;
     cluster.restart(2).await.unwrap();

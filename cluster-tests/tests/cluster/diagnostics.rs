@@ -147,7 +147,7 @@ async fn a_hung_gateway_is_reported_after_its_lease_unless_it_has_shut_down_or_i
 #[tokio::test]
 async fn explain_names_the_node_that_did_not_respond() {
     // The gateway must keep its sessions while it hangs.
-    let spec = ClusterSpec::new(1).gateways(1).flag("--lease", "60s");
+    let spec = ClusterSpec::new(1).gateways(1).setting("lease", "60s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let api = cluster.addrs[0].api;
     let gateway = cluster.status(1).await.unwrap().node_id;

@@ -245,8 +245,8 @@ async fn a_small_disk_that_fills_is_survived() {
     let disk = Disk::in_memory("460m").unwrap();
     let mut spec = ClusterSpec::new(3)
         .flag("--groups", "1")
-        .flag("--retention", "12s")
-        .flag("--retention-min", "1s")
+        .setting("retention", "12s")
+        .setting("retention_min", "1s")
         .flag("--disk-reserve-bytes", "256MiB");
     spec.within = Some(disk.path());
     let mut fixture = Fixture::open(&spec).await.unwrap();
@@ -343,16 +343,10 @@ async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_th
     let disks = (0..3).map(|_| Disk::in_memory("300m").unwrap());
     let disks: Vec<Disk> = disks.collect();
     let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("node.toml");
-    let retain = |time: &str| {
-        let text = format!("[cluster]\nretention = \"{time}\"\nretention_min = \"{time}\"\n");
-        std::fs::write(&config, text).unwrap();
-    };
-    retain("10m");
     let mut spec = ClusterSpec::new(3)
         .flag("--groups", "1")
         .flag("--disk-reserve-bytes", "64MiB")
-        .flag("--config", config.to_str().unwrap());
+        .setting("retention", "10m");
     spec.node_within = disks.iter().map(Disk::path).enumerate().collect();
     let cluster = Cluster::start(&spec).await.unwrap();
     let text = "x".repeat(900_000);
@@ -374,16 +368,10 @@ async fn a_shorter_retention_rescues_a_cluster_whose_disks_are_all_below_half_th
     cluster.wait_all_ready().await.unwrap();
     wait_backed_up(&cluster, follower, &folder.path().join("backup")).await;
 
-    retain("1s");
-    cluster.nodes[follower].hang_up().unwrap();
+    let shorter = spec.document.setting("retention", "1s");
+    cluster.apply(&shorter).await.unwrap();
     // The events stay on the disks until their grace period ends.
     eventually(2 * LATER, POLL, || async {
-        let retention = metric(
-            &cluster.metrics(follower).await,
-            "roomcast_setting",
-            &["key=\"retention\""],
-        );
-        ensure(retention == 1000.0, "the new retention is not in effect")?;
         let response = http::post(cluster.addrs[follower].api, "/v1/confirm-settings", "{}").await;
         let is_confirmed = response.as_ref().is_ok_and(|it| it.status == 200);
         ensure(is_confirmed, format!("{response:?}"))

@@ -20,7 +20,7 @@ const SOON: Duration = Duration::from_secs(20);
 fn spec(nodes: usize) -> ClusterSpec {
     ClusterSpec::new(nodes)
         .flag("--groups", "2")
-        .flag("--retention-min", "5m")
+        .setting("retention_min", "5m")
 }
 
 fn kill(cluster: &mut Cluster, nodes: Range<usize>) {
@@ -29,6 +29,13 @@ fn kill(cluster: &mut Cluster, nodes: Range<usize>) {
 
 async fn start(cluster: &mut Cluster, nodes: Range<usize>) {
     nodes.for_each(|node| cluster.nodes[node].restart().unwrap());
+    cluster.wait_all_ready().await.unwrap();
+}
+
+/// Copies of the disks lose the document, because it may be outdated.
+async fn start_copies(cluster: &mut Cluster, nodes: Range<usize>) {
+    nodes.for_each(|node| cluster.nodes[node].restart().unwrap());
+    cluster.apply_again().await.unwrap();
     cluster.wait_all_ready().await.unwrap();
 }
 
@@ -113,7 +120,7 @@ async fn each_start_from_copies_of_all_disks_has_its_own_offsets() {
     assert_eq!(last_offset(&beyond).epoch, last_offset(&within).epoch);
     for _ in 0..2 {
         put_back(&mut cluster, 0..3);
-        start(&mut cluster, 0..3).await;
+        start_copies(&mut cluster, 0..3).await;
         beyond = check_readers(&cluster, &within, &beyond).await;
         assert!(resumed(&cluster, &without_offset.auth()).await.is_some());
     }
@@ -127,7 +134,7 @@ async fn a_majority_of_copies_starts_an_epoch_although_one_disk_has_missed_event
     start(&mut cluster, 0..2).await;
     let beyond = read_on(&cluster, &within).await;
     put_back(&mut cluster, 0..2);
-    start(&mut cluster, 0..3).await;
+    start_copies(&mut cluster, 0..3).await;
     check_readers(&cluster, &within, &beyond).await;
 }
 
@@ -149,6 +156,6 @@ async fn a_marker_reports_a_rollback_in_place() {
     fs::remove_dir_all(&dir).unwrap();
     fs::rename(dir.with_extension("snapshot"), &dir).unwrap();
     fs::write(dir.join("rolled-back"), "").unwrap();
-    start(&mut cluster, 0..1).await;
+    start_copies(&mut cluster, 0..1).await;
     check_readers(&cluster, &within, &beyond).await;
 }

@@ -253,6 +253,7 @@ async fn fences_and_purges_survive_a_crash_and_reach_a_gateway_that_starts_later
             .start_as(index, &spec, &Role::of(&spec, index))
             .unwrap();
     }
+    cluster.create().await.unwrap();
     cluster.wait_all_ready().await.unwrap();
     let admin = cluster.addrs[0];
     for namespace in ["/org-closed", "/org-purged", "/org-open"] {

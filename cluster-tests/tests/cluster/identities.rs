@@ -92,8 +92,8 @@ async fn a_revoked_identity_is_disconnected_on_every_node() {
 async fn a_session_over_the_identity_limit_evicts_the_oldest_or_is_rejected() {
     for policy in ["oldest-out", "refuse"] {
         let spec = ClusterSpec::new(3)
-            .flag("--sessions-per-identity-max", "2")
-            .flag("--sessions-per-identity-policy", policy);
+            .setting("sessions_per_identity_max", "2")
+            .setting("sessions_per_identity_policy", policy);
         let cluster = Cluster::start(&spec).await.unwrap();
         let driver = ExternalDriver::start().unwrap();
         let mut tabs = Vec::new();

@@ -67,7 +67,7 @@ async fn assert_resumable(fixture: &Fixture, story: &[(Offset, Content)]) {
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn lifecycle_records_stay_exact_when_nodes_are_killed() {
-    let spec = ClusterSpec::new(3).flag("--resume-window", RESUME_WINDOW);
+    let spec = ClusterSpec::new(3).setting("resume_window", RESUME_WINDOW);
     let mut fixture = Fixture::open(&spec).await.unwrap();
     let lifecycle = fixture.oracle.lifecycle.clone();
     let spec = ConsumerSpec {

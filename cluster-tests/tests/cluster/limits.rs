@@ -156,7 +156,7 @@ async fn every_node_accepts_the_largest_event_and_rejects_one_byte_more() {
 
 #[tokio::test]
 async fn the_limit_is_a_cluster_setting() {
-    let spec = ClusterSpec::new(3).flag("--event-bytes-max", "5000");
+    let spec = ClusterSpec::new(3).setting("event_bytes_max", "5000");
     let cluster = Cluster::start(&spec).await.unwrap();
     for node in 0..3 {
         let sender = listen(&cluster, None, node).await;

@@ -65,24 +65,19 @@ async fn two_generators_share_a_production_node_with_tls_tokens_and_limits() {
     let token =
         |user: u32| jwt::sign(&json!({ "sub": format!("u{user}"), "exp": jwt::tomorrow() }));
     Authority::new().unwrap().write(folder.path()).unwrap();
-    std::fs::write(path("secret"), jwt::SECRET).unwrap();
-    std::fs::write(path("policy"), "['/load']\n'bench:*' = 'join publish'").unwrap();
     std::fs::write(
         path("tokens"),
         Vec::from_iter((1..=20).map(token)).join("\r\n"),
     )
     .unwrap();
-    let spec = ClusterSpec {
-        flags: Vec::new(),
-        ..ClusterSpec::new(1)
-    }
-    .flag("--jwt-secret-file", &path("secret"))
-    .flag("--jwt-audience", jwt::AUDIENCE)
-    .flag("--policy-file", &path("policy"))
-    .flag("--client-tls-cert-file", &path("tls.crt"))
-    .flag("--client-tls-key-file", &path("tls.key"))
-    .flag("--path", "/live")
-    .flag("--publishes-per-identity", "1");
+    let spec = ClusterSpec::new(1)
+        .production()
+        .client_tokens()
+        .policy("['/load']\n'bench:*' = 'join publish'")
+        .flag("--client-tls-cert-file", &path("tls.crt"))
+        .flag("--client-tls-key-file", &path("tls.key"))
+        .flag("--path", "/live")
+        .flag("--publishes-per-identity", "1");
     let cluster = Cluster::start(&spec).await.unwrap();
     let url = format!("https://localhost:{}/load", cluster.clients()[0].port());
     let bench = |more: &str| {

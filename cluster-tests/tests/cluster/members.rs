@@ -146,21 +146,14 @@ async fn a_lost_disk_is_replaced_by_the_two_commands_that_the_node_names() {
     fixture.finish("a replaced disk").await;
 }
 
-/// A node that lost its disk may have an outdated configuration file.
 #[tokio::test]
-async fn the_first_seeds_bootstrap_and_a_later_node_does_not_change_the_settings() {
+async fn the_first_seeds_bootstrap_and_a_later_node_gets_the_document() {
     let spec = ClusterSpec::new(3)
         .founded_by(3)
         .flag("--bootstrap-expect", "2")
-        .node_flag(0, "--retention", "30m")
-        .node_flag(1, "--retention", "30m")
-        .node_flag(2, "--retention", "10m");
+        .setting("retention", "30m");
     let cluster = Cluster::start(&spec).await.unwrap();
     assert_eq!(wait_voters(&cluster, &[0, 1, 2]).await.len(), 3);
-    // A node sets this metric after it has proposed its changes.
-    let differing = ("roomcast_settings_differing", &[][..]);
-    let told = cluster.wait_metric(differing, |sums| sums[2] > 0.0).await;
-    told.unwrap();
     for addrs in &cluster.addrs {
         let answer = http::get(addrs.api, "/v1/status").await.unwrap();
         let status: Value = serde_json::from_str(&answer.body).unwrap();

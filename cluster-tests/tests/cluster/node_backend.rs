@@ -17,7 +17,7 @@ const LIMIT: Duration = Duration::from_secs(400);
 
 /// A cluster whose clients wait for an application.
 fn spec() -> ClusterSpec {
-    ClusterSpec::new(3).flag("--backend-policies", "/*=wait")
+    ClusterSpec::new(3).setting("backends", "/*=app")
 }
 
 /// Prepares to run a file of the package's tests. Without a cluster, the file starts its own nodes.

@@ -174,8 +174,8 @@ async fn replays_and_history_pages_have_no_gap_or_overlap_at_any_offset() {
 
 #[tokio::test]
 async fn a_shortened_backward_page_does_not_report_the_gap_of_older_pages() {
-    let spec = ClusterSpec::new(1).gateways(1).flag("--retention", "1s");
-    let spec = spec.flag("--retention-by-room", "/#large=last:4,/#binary=last:50");
+    let spec = ClusterSpec::new(1).gateways(1).setting("retention", "1s");
+    let spec = spec.setting("retention_by_room", "/#large=last:4,/#binary=last:50");
     let cluster = Cluster::start(&spec).await.unwrap();
     // A page holds half of what a room retains, because of the bytes or of the attachments.
     let large = json!({ "args": ["x".repeat(100_000)] });

@@ -48,7 +48,7 @@ struct Parted {
 impl Parted {
     async fn open(nodes: usize) -> Self {
         let lease = format!("{}s", LEASE.as_secs());
-        let spec = ClusterSpec::new(nodes).flag("--lease", &lease);
+        let spec = ClusterSpec::new(nodes).setting("lease", &lease);
         let (mut fixture, mesh) = Fixture::meshed(&spec).await.unwrap();
         let group = fixture.group_of_namespace().await.unwrap();
         fixture.subscribe_everywhere(&["lobby"]).await.unwrap();

@@ -32,9 +32,9 @@ async fn restarted_nodes_get_the_keys_from_their_peers_or_their_disks() {
     let is_up = Arc::new(AtomicBool::new(true));
     let spec = ClusterSpec::new(3)
         .gateways(1)
-        .flag("--jwt-issuers", "tests")
-        .flag("--jwt-audience", "rooms")
-        .flag("--jwt-jwks-urls", &provider(Arc::clone(&is_up)).await);
+        .setting("jwt_issuers", "tests")
+        .setting("jwt_audience", "rooms")
+        .setting("jwt_jwks_urls", &provider(Arc::clone(&is_up)).await);
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let all_have_keys = async |cluster: &Cluster| {
         let counted = cluster.wait_metric(("roomcast_provider_keys", &[]), |all| all == [1.0; 4]);

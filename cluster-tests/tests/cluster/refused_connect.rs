@@ -131,8 +131,8 @@ fn refusals() -> [(Value, Value); 4] {
 async fn cluster() -> Cluster {
     let hooks = format!("{HOOKED}=http://{}/", hooked().await);
     let spec = ClusterSpec::new(3)
-        .flag("--backend-policies", &format!("{NAMESPACE}=wait"))
-        .flag("--webhooks", &hooks);
+        .setting("backends", &format!("{NAMESPACE}=app"))
+        .setting("webhooks", &hooks);
     Cluster::start(&spec).await.unwrap()
 }
 
@@ -178,7 +178,7 @@ async fn a_connect_error_is_the_same_for_every_handler_type_and_node() {
 #[tokio::test]
 async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
     let spec = ClusterSpec::new(3)
-        .flag("--backend-policies", "/app=wait,/refuse=refuse")
+        .setting("backends", "/app=app")
         .env("ROOMCAST_TEST_BACKEND_WAIT", "300ms");
     let cluster = Cluster::start(&spec).await.unwrap();
     let long = json!({ "identity": "x".repeat(10_000) });
@@ -189,10 +189,6 @@ async fn a_node_rejects_with_a_connect_error_but_closes_an_undecided_connect() {
             json!({ "message": "auth.identity is too long" })
         );
         let mut wire = Wire::connect(addr, "").await.unwrap();
-        let packet = wire.connect_namespace("/refuse", &json!({})).await.unwrap();
-        let unavailable = json!({ "code": "unavailable" });
-        let payload = json!({ "message": "no backend is connected", "data": unavailable });
-        assert_eq!((packet.kind, packet.data), ('4', payload));
         // Clients do not retry a rejection, so the node closes the transport when the wait expires.
         wire.try_send("40/app,".to_owned()).await;
         // Just below the usual wait, so the configured value must be in effect.

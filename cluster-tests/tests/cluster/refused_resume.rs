@@ -198,8 +198,8 @@ async fn wait_ended(cluster: &Cluster, old: &Known) {
 #[tokio::test]
 async fn a_resume_is_rejected_after_dropped_events_or_session_expiry() {
     let spec = ClusterSpec::new(3)
-        .flag("--retention", "2s")
-        .flag("--resume-window", "12s");
+        .setting("retention", "2s")
+        .setting("resume_window", "12s");
     let cluster = Cluster::start(&spec).await.unwrap();
     let (mut writer, _) = session(&cluster, 0, &json!({})).await;
     let (_quiet_wire, quiet) = session(&cluster, 2, &json!({})).await;

@@ -1,12 +1,12 @@
-//! Tests that applying entries depends only on the log. Two nodes that start with different values
-//! for every cluster setting reach equal state, as does a node that restarts with other values.
+//! Tests that applying entries depends only on the log. The nodes reach equal state while every
+//! cluster setting changes, also after restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use roomcast_cluster_tests::client::{CallError, Client};
-use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec, Document};
 use roomcast_cluster_tests::raw::{RawClient, RawSpec};
 use roomcast_cluster_tests::replicas;
 use roomcast_load::socket::LeanSocket;
@@ -19,19 +19,19 @@ const COMPARISONS: u32 = 5;
 
 /// Every cluster setting with two values that make a difference within seconds.
 const SETTINGS: [(&str, &str, &str); 13] = [
-    ("--retention", "1s", "10m"),
-    ("--retention-by-namespace", "/a=1s,/*=5m", "/b=1s"),
-    ("--retention-by-room", "/*#*=last:1", "/a#r*=1h"),
-    ("--retention-min", "1s", "10m"),
-    ("--retention-bytes", "64MB", "20kB"),
-    ("--retention-count", "20", "100000"),
-    ("--resume-window", "2m", "1s"),
-    ("--key-window", "1s", "5m"),
-    ("--keys-max", "100000", "5"),
-    ("--event-bytes-max", "2kB", "20kB"),
-    ("--rooms-per-socket-max", "100", "4"),
-    ("--namespaces-max", "3", "10000"),
-    ("--lease", "3s", "6s"),
+    ("retention", "1s", "10m"),
+    ("retention_by_namespace", "/a=1s,/*=5m", "/b=1s"),
+    ("retention_by_room", "/*#*=last:1", "/a#r*=1h"),
+    ("retention_min", "1s", "10m"),
+    ("retention_bytes", "64MB", "20kB"),
+    ("retention_count", "20", "100000"),
+    ("resume_window", "2m", "1s"),
+    ("key_window", "1s", "5m"),
+    ("keys_max", "100000", "5"),
+    ("event_bytes_max", "2kB", "20kB"),
+    ("rooms_per_socket_max", "100", "4"),
+    ("namespaces_max", "3", "10000"),
+    ("lease", "3s", "6s"),
 ];
 
 fn client(cluster: &Cluster, node: usize, namespace: &str) -> Client {
@@ -43,7 +43,7 @@ fn client(cluster: &Cluster, node: usize, namespace: &str) -> Client {
     Client::Raw(RawClient::start(spec, Arc::new(|_| ())))
 }
 
-/// Approaches every limit with which either node was started.
+/// Approaches every limit of both documents.
 async fn exercise(cluster: &Cluster, namespace: &str, node: usize) {
     let client = client(cluster, node, namespace);
     client
@@ -79,18 +79,31 @@ async fn exercise(cluster: &Cluster, namespace: &str, node: usize) {
 }
 
 #[tokio::test]
-async fn nodes_with_different_settings_end_with_equal_states() {
-    let mut spec = ClusterSpec::new(2);
-    for (name, one, two) in SETTINGS {
-        spec = spec.node_flag(0, name, one).node_flag(1, name, two);
+async fn nodes_end_with_equal_states_while_every_setting_changes() {
+    let mut documents = [Document::default(), Document::default()];
+    for (key, one, two) in SETTINGS {
+        let [first, second] = documents;
+        documents = [first.setting(key, one), second.setting(key, two)];
     }
+    let spec = ClusterSpec {
+        document: documents[0].clone(),
+        ..ClusterSpec::new(2)
+    };
     let mut cluster = Cluster::start(&spec).await.unwrap();
-    let namespaces = ["/", "/a", "/b", "/c", "/d", "/e"];
-    for (number, namespace) in namespaces.iter().enumerate() {
+    let change = async |cluster: &Cluster, document: &Document| {
+        let outcome = cluster.try_apply(document, &["--yes", "--confirm"]).await;
+        let outcome = outcome.unwrap();
+        assert_eq!(outcome.code, Some(0), "{}", outcome.text);
+    };
+    exercise(&cluster, "/", 0).await;
+    exercise(&cluster, "/a", 1).await;
+    tokio::join!(change(&cluster, &documents[1]), exercise(&cluster, "/b", 0));
+    for (number, namespace) in ["/c", "/d", "/e"].into_iter().enumerate() {
         exercise(&cluster, namespace, number % 2).await;
     }
     replicas::assert_equal(&cluster, COMPARISONS).await;
     for node in [0, 1] {
+        change(&cluster, &documents[node]).await;
         cluster.nodes[node].kill9().unwrap();
         cluster.restart(node).await.unwrap();
         exercise(&cluster, "/", node).await;
@@ -102,8 +115,8 @@ async fn nodes_with_different_settings_end_with_equal_states() {
 async fn a_room_rule_keeps_a_last_value_through_a_crash() {
     let spec = ClusterSpec::new(1)
         .flag("--groups", "1")
-        .flag("--retention", "1s")
-        .flag("--retention-by-room", "/#gauge=last:1");
+        .setting("retention", "1s")
+        .setting("retention_by_room", "/#gauge=last:1");
     let mut cluster = Cluster::start(&spec).await.unwrap();
     let becomes_one = async |cluster: &Cluster, metric: (&str, &[&str])| {
         let reached = cluster.wait_metric(metric, |sums| sums == [1.0]);

@@ -249,7 +249,7 @@ async fn clients_that_stop_reading_miss_nothing_and_do_not_affect_other_clients(
 
 #[tokio::test]
 async fn a_slow_client_is_closed_when_its_undelivered_events_are_dropped() {
-    let spec = spec().flag("--retention-count", "20");
+    let spec = spec().setting("retention_count", "20");
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut wire = slow(&cluster).await;
     let mut publisher = Publisher::new(&cluster);

@@ -21,10 +21,10 @@ const LONG_AWAY: Duration = Duration::from_secs(6);
 /// A cluster that retains five events for two seconds, so that only a subscriber can resume.
 fn small() -> ClusterSpec {
     ClusterSpec::new(3)
-        .flag("--retention", "2s")
-        .flag("--retention-min", "1s")
-        .flag("--retention-count", "5")
-        .flag("--resume-window", "2s")
+        .setting("retention", "2s")
+        .setting("retention_min", "1s")
+        .setting("retention_count", "5")
+        .setting("resume_window", "2s")
         .flag("--ping-interval-ms", "500")
 }
 
@@ -115,11 +115,11 @@ async fn a_subscriber_that_resumes_by_name_gets_all_unacknowledged_events() {
 async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
     // One cluster per limit, because the machine's speed would decide which limit comes first.
     let limits = [
-        ("--subscriber-events", "10", 30, "\"events\""),
-        ("--subscriber-window", "4s", 1, "\"window\""),
+        ("subscriber_events", "10", 30, "\"events\""),
+        ("subscriber_window", "4s", 1, "\"window\""),
     ];
-    for (flag, value, count, limit) in limits {
-        let cluster = Cluster::start(&small().flag(flag, value)).await.unwrap();
+    for (key, value, count, limit) in limits {
+        let cluster = Cluster::start(&small().setting(key, value)).await.unwrap();
         let auth = json!({ "subscriber": "mail", "ack": "received" });
         let (mut wire, first) = connect(&cluster, 0, &auth).await;
         wire.try_ask("join", &[json!("lobby")], SOON).await.unwrap();
@@ -133,7 +133,7 @@ async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
         assert_eq!(
             anew.text("/resume/reason"),
             Some("limit"),
-            "{flag}: {anew:?}"
+            "{key}: {anew:?}"
         );
         assert_eq!(anew.data["resume"]["ok"], json!(false));
         assert_ne!(anew.text("/sid"), first.text("/sid"));

@@ -8,7 +8,7 @@ use roomcast_cluster_tests::http;
 use roomcast_cluster_tests::session::Session;
 use serde_json::{Value, json};
 
-use crate::backup::{restore_at, roomcast};
+use crate::backup::{restore_at, roomcast, start_without_document};
 
 const SOON: Duration = Duration::from_secs(20);
 const MEMBER: usize = 0;
@@ -187,7 +187,7 @@ async fn a_backup_from_a_gateway_has_the_events_of_all_nodes() {
     let place = ["--node-id", "1", "--initial-cluster", &members];
     let restored = restore_at(place, &cluster.data_dir(MEMBER), &file).await;
     restored.unwrap();
-    cluster.restart(MEMBER).await.unwrap();
+    start_without_document(&mut cluster, MEMBER).await;
     cluster.restart(EMPTY).await.unwrap();
     let history = get(&cluster, EMPTY, "/v1/history?room=r").await;
     assert_eq!(history["events"][0]["event"], "saved");

@@ -168,10 +168,15 @@ async fn operators_reach_a_port_with_tls() {
     assert!(!done, "{said}");
 }
 
-const NEW_SECRET: &str = "the-other-secret-of-these-tests-only";
+pub(crate) const NEW_SECRET: &str = "the-other-secret-of-these-tests-only";
 
 /// Stops a node gracefully, and starts it with these secrets.
-async fn restart_with(cluster: &mut Cluster, spec: &ClusterSpec, node: usize, secret: &str) {
+pub(crate) async fn restart_with(
+    cluster: &mut Cluster,
+    spec: &ClusterSpec,
+    node: usize,
+    secret: &str,
+) {
     cluster.nodes[node].terminate().unwrap();
     let status = cluster.nodes[node].wait_exit(SOON).await.unwrap();
     assert!(status.is_some(), "a drained node ends");
@@ -204,6 +209,10 @@ async fn three_rolling_restarts_rotate_the_secret_and_lose_nothing() {
     fixture.publish_everywhere(&PublishSpec::new("lobby"));
     let (old, new) = (CLUSTER_SECRET, NEW_SECRET);
     for secrets in [&[old, new][..], &[new, old], &[new]] {
+        if secrets == [new] {
+            new.clone_into(&mut fixture.cluster.secret);
+            fixture.cluster.apply_again().await.unwrap();
+        }
         for node in 0..4 {
             restart_with(&mut fixture.cluster, &spec, node, &secrets.join(",")).await;
             fixture.cluster.wait_ready(node).await.unwrap();

@@ -1,8 +1,7 @@
 //! Tests three nodes in production mode without a backend. Unmodified clients present tokens, and a
-//! policy file defines their permissions.
+//! policy defines their permissions.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -10,7 +9,7 @@ use parking_lot::Mutex;
 use roomcast_cluster_tests::client::{Client, Signal, Tap};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::external::{ExternalDriver, ExternalSpec};
-pub(crate) use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET, sign};
+use roomcast_cluster_tests::jwt::sign;
 use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::proxy::{Proxy, Route};
 use roomcast_testkit::wait::until_within;
@@ -38,33 +37,16 @@ const SHORT_LIFE_S: i64 = 7;
 struct Production {
     cluster: Cluster,
     driver: Arc<ExternalDriver>,
-    dir: tempfile::TempDir,
 }
 
 impl Production {
     async fn start() -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let write = |name: &str, text: &str| {
-            let path = dir.path().join(name);
-            std::fs::write(&path, text).unwrap();
-            path.display().to_string()
-        };
-        let spec = ClusterSpec {
-            flags: Vec::new(),
-            ..ClusterSpec::new(3)
-        };
-        let spec = spec
-            .flag("--jwt-audience", AUDIENCE)
-            .flag("--jwt-secret-file", &write("jwt-secret", SECRET))
-            .flag("--policy-file", &write("policy.toml", POLICY));
+        let spec = ClusterSpec::new(3).production();
+        let spec = spec.client_tokens().policy(POLICY);
         let cluster = Cluster::start(&spec).await.unwrap();
         cluster.wait_all_ready().await.unwrap();
         let driver = ExternalDriver::start().unwrap();
-        Self {
-            cluster,
-            driver,
-            dir,
-        }
+        Self { cluster, driver }
     }
 
     /// Opens a client at a node, and records the events that it receives.
@@ -232,38 +214,18 @@ async fn a_resumed_client_gets_no_events_from_rooms_that_it_may_no_longer_join()
 #[ignore = "needs Node.js packages"]
 async fn a_changed_policy_reaches_all_nodes_without_a_restart() {
     let production = Production::start().await;
-    let policy = production.dir.path().join("policy.toml");
     let (ada, _) = production.open(2, fresh("ada", "red")).await;
     connected(&ada).await;
     assert_eq!(ask(&ada, "join", json!(["news"])).await["ok"], false);
-    replace(
-        &policy,
-        &format!("{POLICY}\n[\"/other\"]\nnews = \"join\"\n"),
-    );
-    replace(&policy, "[\"/\"]\nnews = \"join\"\n");
-    let joined = async {
-        while ask(&ada, "join", json!(["news"])).await["ok"] != true {
-            sleep(Duration::from_millis(100)).await;
-        }
-    };
-    let joined = tokio::time::timeout(SOON, joined).await;
-    assert!(joined.is_ok(), "the change is never in force");
-}
-
-/// Replaces a file as an editor or Kubernetes does.
-pub(crate) fn replace(path: &Path, text: &str) {
-    let new = path.with_extension("new");
-    std::fs::write(&new, text).unwrap();
-    std::fs::rename(new, path).unwrap();
+    let document = production.cluster.document.clone();
+    let document = document.policy("['/']\nnews = 'join'");
+    production.cluster.apply(&document).await.unwrap();
+    assert_eq!(ask(&ada, "join", json!(["news"])).await["ok"], true);
 }
 
 #[tokio::test]
 async fn a_request_for_new_tokens_reaches_the_clients_of_a_member_and_a_gateway() {
-    let secret = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&secret, SECRET).unwrap();
-    let spec = ClusterSpec::new(1).gateways(1);
-    let spec = spec.flag("--jwt-audience", AUDIENCE);
-    let spec = spec.flag("--jwt-secret-file", secret.path().to_str().unwrap());
+    let spec = ClusterSpec::new(1).gateways(1).client_tokens();
     let cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
     let (auth, mut sessions) = (fresh("ada", "red"), Vec::new());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::jwt::tomorrow;
+use roomcast_cluster_tests::jwt::{sign, tomorrow};
 use roomcast_cluster_tests::session::Session;
 use roomcast_proto::api::{self, api_client::ApiClient};
 use roomcast_testkit::wait::eventually;
@@ -14,7 +14,6 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::backup::{restore, roomcast};
-use crate::tokens::{SECRET, sign};
 
 const SOON: Duration = Duration::from_secs(20);
 /// The deadline of a retried call. Without a leader, each attempt can take seconds.
@@ -193,24 +192,16 @@ async fn check_revocation(moderator: &mut ApiClient<Channel>, bob: &mut Session)
     assert_eq!(join(bob, "bob", REVOKED_ROOM).await, "ok");
 }
 
-async fn start(rules: &str) -> (Cluster, ClusterSpec, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let mut spec = ClusterSpec::new(3).gateways(1).flag("--groups", "1");
-    spec = spec.flag("--jwt-audience", crate::tokens::AUDIENCE);
-    for (flag, text) in [
-        ("--jwt-secret-file", SECRET),
-        ("--policy-file", &format!("['/']\nlobby = 'join'\n{rules}")),
-    ] {
-        let path = folder.path().join(flag);
-        std::fs::write(&path, text).unwrap();
-        spec = spec.flag(flag, path.to_str().unwrap());
-    }
-    (Cluster::start(&spec).await.unwrap(), spec, folder)
+async fn start(rules: &str) -> (Cluster, ClusterSpec) {
+    let spec = ClusterSpec::new(3).gateways(1).flag("--groups", "1");
+    let policy = format!("['/']\nlobby = 'join'\n{rules}");
+    let spec = spec.client_tokens().policy(&policy);
+    (Cluster::start(&spec).await.unwrap(), spec)
 }
 
 #[tokio::test]
 async fn access_state_survives_a_killed_leader() {
-    let (mut cluster, _, _folder) = start("").await;
+    let (mut cluster, _) = start("").await;
     let away = prepare(&cluster).await;
     let leader = cluster.leader(0).await.unwrap();
     cluster.nodes[leader].kill9().unwrap();
@@ -219,7 +210,7 @@ async fn access_state_survives_a_killed_leader() {
 
 #[tokio::test]
 async fn access_state_survives_a_restart_from_snapshots() {
-    let (mut cluster, _, _folder) = start("").await;
+    let (mut cluster, _) = start("").await;
     let away = prepare(&cluster).await;
     for addrs in &cluster.addrs[..GATEWAY] {
         let response = http::post(addrs.api, "/v1/snapshot", "{}").await.unwrap();
@@ -241,7 +232,8 @@ fn merged_login(mut auth: Value, issued_s: u64) -> Value {
 
 #[tokio::test]
 async fn a_restore_ends_earlier_tokens_and_their_grants_and_keeps_the_other_access_state() {
-    let (old, spec, folder) = start(&format!("'{ROOM}' = 'join history members sender'")).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (old, spec) = start(&format!("'{ROOM}' = 'join history members sender'")).await;
     let away = prepare(&old).await;
     let mut eve = connect(&old, 0, "eve", json!({})).await;
     assert_eq!(join(&mut eve, "eve", "dm:eve").await, "ok");

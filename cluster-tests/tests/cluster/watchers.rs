@@ -21,10 +21,12 @@ const GATEWAY: usize = 1;
 /// The rooms that one socket watches.
 const ROOMS_PER_SOCKET: usize = 20;
 
-async fn start(flags: &[(&str, &str)]) -> Cluster {
+async fn start(settings: &[(&str, &str)]) -> Cluster {
     let spec = ClusterSpec::new(1).gateways(1).flag("--groups", "1");
-    let add = |spec: ClusterSpec, (name, value): &(&str, &str)| spec.flag(name, value);
-    Cluster::start(&flags.iter().fold(spec, add)).await.unwrap()
+    let add = |spec: ClusterSpec, (key, value): &(&str, &str)| spec.setting(key, value);
+    Cluster::start(&settings.iter().fold(spec, add))
+        .await
+        .unwrap()
 }
 
 async fn open(cluster: &Cluster, node: usize, identity: &str) -> Session {
@@ -125,7 +127,7 @@ async fn publish(ann: &mut Session, room: &str, stream: &mut Streaming<Followed>
 #[tokio::test]
 async fn idle_streams_read_only_for_their_markers_and_miss_nothing() {
     const ROUNDS: usize = 30;
-    let cluster = start(&[("--lifecycle-records", "16")]).await;
+    let cluster = start(&[("lifecycle_records", "16")]).await;
     let mut ann = open(&cluster, MEMBER, "ann").await;
     for node in [MEMBER, GATEWAY] {
         let reads = async || {

@@ -3,7 +3,6 @@
 use std::{fs, io};
 
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
-use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -38,22 +37,16 @@ pub(super) struct Setup {
 impl Setup {
     pub(super) fn new() -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
-        let write = |name: &str, text: &str| {
-            let path = folder.path().join(name);
-            fs::write(&path, text).map(|()| path.display().to_string())
-        };
         let scopes = format!("publish,read,{}", namespace_of(NOISY));
         let tokens = format!("ops all {OPERATOR_TOKEN}\nnoisy {scopes} {NOISY_TOKEN}\n");
-        let mut spec = spec_of(MEMBERS);
-        spec.flags.clear();
-        let spec = spec
-            .flag("--mode", "production")
+        let spec = spec_of(MEMBERS)
+            .production()
             .flag("--memory-limit", "2GiB")
-            .flag("--jwt-secret-file", &write("jwt-secret", SECRET)?)
-            .flag("--jwt-audience", AUDIENCE)
-            .flag("--policy-file", &write("policy.toml", POLICY)?)
-            .flag("--api-token-file", &write("tokens", &tokens)?);
-        let token_file = write("operator-token", OPERATOR_TOKEN)?;
+            .client_tokens()
+            .policy(POLICY)
+            .file("api_token_file", &tokens);
+        let token_file = folder.path().join("operator-token").display().to_string();
+        fs::write(&token_file, OPERATOR_TOKEN)?;
         Ok(Self {
             spec,
             token_file,

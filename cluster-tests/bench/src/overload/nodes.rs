@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Command;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use roomcast_cluster_tests::cluster::{Cluster, Role};
 use roomcast_cluster_tests::leaders;
-use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::procfs::resident_bytes;
 use roomcast_cluster_tests::reference::{GATEWAY, Reference};
 pub(super) use roomcast_cluster_tests::reference::{MEMBERS, NODES};
@@ -50,18 +48,13 @@ impl<'a> Nodes<'a> {
     ) -> io::Result<Self> {
         // The stored batches almost fill the retention, so each step finds a similar state.
         let mut spec = reference_spec(reference)
-            .flag("--retention-count", "35000")
-            .flag("--retention-min", "10m")
-            .flag("--resume-window", "10m");
+            .setting("retention_count", "35000")
+            .setting("retention_min", "10m")
+            .setting("resume_window", "10m");
         // A node in a container derives this from its quota. Here the quota is set after the start.
         let threads = (options.cpu_percent / 100).max(1).to_string();
         spec.env.push(("TOKIO_WORKER_THREADS".to_owned(), threads));
-        let help = Command::new(roomcast_binary()?)
-            .args(["serve", "--help"])
-            .output()?;
-        if String::from_utf8_lossy(&help.stdout).contains("--memory-limit") {
-            spec = spec.flag("--memory-limit", &options.memory_bytes.to_string());
-        }
+        spec = spec.flag("--memory-limit", &options.memory_bytes.to_string());
         let mut nodes = Self {
             cluster: Cluster::prepare(&spec)?,
             cgroups,
@@ -70,6 +63,7 @@ impl<'a> Nodes<'a> {
         };
         for index in 0..NODES {
             if index == GATEWAY {
+                nodes.cluster.create().await?;
                 nodes.cluster.wait_all_ready().await?;
                 leaders::wait_spread(&nodes.cluster, SPREAD_WITHIN).await?;
             }

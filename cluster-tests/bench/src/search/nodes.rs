@@ -61,7 +61,6 @@ impl Nodes {
         let reference = Reference::create(&Additions {
             policy: "'team:{teams}' = 'joined'\n'chat*' = { allow = 'publish', except = true }"
                 .to_owned(),
-            ..Additions::default()
         })?;
         let memory_bytes = std::array::from_fn(|index| plan.memory_bytes(index));
         let mut spec = (reference.spec()).env("TOKIO_WORKER_THREADS", &plan.threads.to_string());
@@ -70,7 +69,7 @@ impl Nodes {
             spec = spec.flag("--write-interval", "20ms");
         }
         if let Some(count) = plan.retention_count {
-            spec = spec.flag("--retention-count", &count.to_string());
+            spec = spec.setting("retention_count", &count.to_string());
         }
         for (index, bytes) in memory_bytes.iter().enumerate() {
             spec = spec.node_flag(index, "--memory-limit", &bytes.to_string());
@@ -80,6 +79,7 @@ impl Nodes {
         let clock = Clock::start()?;
         for index in 0..NODES {
             if index == GATEWAY {
+                cluster.create().await?;
                 wait_ready(&cluster, &clock).await?;
             }
             cluster.start_as(index, &spec, &Role::of(&spec, index))?;

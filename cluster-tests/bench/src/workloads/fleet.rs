@@ -51,7 +51,7 @@ struct Member {
 
 pub(super) async fn fleet(settings: &Settings, report: &mut Report) -> io::Result<()> {
     let spec = spec_of(MEMBERS).gateways(GATEWAYS);
-    let mut cluster = Cluster::start(&spec.flag("--resume-window", "10m")).await?;
+    let mut cluster = Cluster::start(&spec.setting("resume_window", "10m")).await?;
     let fleet = Arc::new(Fleet {
         gateways: cluster.clients().split_off(MEMBERS),
         arriving: Semaphore::new(ARRIVING_MAX),

@@ -27,7 +27,7 @@ const DEADLINE: Duration = Duration::from_secs(600);
 
 pub(super) async fn loss(settings: &Settings, report: &mut Report) -> io::Result<()> {
     let spec = spec_of(MEMBERS).gateways(2).flag("--groups", "1");
-    let mut cluster = Cluster::start(&spec.flag("--resume-window", "10s")).await?;
+    let mut cluster = Cluster::start(&spec.setting("resume_window", "10s")).await?;
     let gateway = cluster.clients()[DOOMED];
     let connections = stream::iter(0..settings.sessions / NAMESPACES);
     let connecting = connections.map(|_| connect_sessions(gateway, ROOMS));

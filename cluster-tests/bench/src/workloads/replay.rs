@@ -28,8 +28,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Measures recoveries in rooms that receive different shares of the events.
 pub(super) async fn replay(report: &mut Report) -> io::Result<()> {
     let spec = spec_of(1)
-        .flag("--retention-min", "10m")
-        .flag("--resume-window", "10m");
+        .setting("retention_min", "10m")
+        .setting("resume_window", "10m");
     for share in [10, 1_000, 10_000] {
         let cluster = Cluster::start(&spec).await?;
         let addr = cluster.addrs[0].client;

@@ -84,8 +84,8 @@ async fn read_all(cluster: &Cluster) -> io::Result<u64> {
 pub(super) async fn disk_usage(settings: &Settings, report: &mut Report) -> io::Result<()> {
     let spec = spec_of(1)
         .flag("--groups", "1")
-        .flag("--retention-by-namespace", RETENTION)
-        .flag("--retention-bytes", "64GiB");
+        .setting("retention_by_namespace", RETENTION)
+        .setting("retention_bytes", "64GiB");
     let cluster = Cluster::start(&spec).await?;
     let stopped = Arc::new(AtomicBool::new(false));
     let mut publishers = JoinSet::new();

@@ -58,7 +58,7 @@ impl Customer {
         rng: &mut StdRng,
     ) -> io::Result<Self> {
         let (oracle, nodes) = (Oracle::new(), fixture.cluster.clients());
-        oracle.lifecycle.expect_own_rooms("user:");
+        oracle.lifecycle.expect_own_rooms("own:");
         let follow = ConsumerSpec {
             nodes: fixture.cluster.apis(),
             credentials: fixture.cluster.credentials.clone(),

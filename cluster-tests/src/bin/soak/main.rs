@@ -264,9 +264,9 @@ fn spec(reference: &Reference, kinds: &[String], is_long: bool) -> ClusterSpec {
         disk_bytes: has_disks.then_some(DISK_BYTES),
         ..rules::configure(reference.spec())
     };
-    let spec = spec.flag("--resume-window", &format!("{}s", RESUME_WINDOW.as_secs()));
+    let spec = spec.setting("resume_window", &format!("{}s", RESUME_WINDOW.as_secs()));
     match is_long {
-        true => spec.flag("--retention-bytes", LONG_RUN_RETENTION_BYTES),
+        true => spec.setting("retention_bytes", LONG_RUN_RETENTION_BYTES),
         false => spec,
     }
 }
@@ -310,8 +310,7 @@ async fn soak(seed: u64, period: Duration) -> io::Result<Vec<Check>> {
         kinds.join(", ")
     );
     let reference = Reference::create(&Additions {
-        room_rules: rules::lines(),
-        policy: "\"chat*\" = { allow = \"publish\", except = true }".to_owned(),
+        policy: "'own:{sub}' = 'joined'\n'chat*' = { allow = 'publish', except = true }".to_owned(),
     })?;
     let is_long = period >= LONG_RUN;
     let spec = spec(&reference, &kinds, is_long);

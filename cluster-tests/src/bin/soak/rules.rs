@@ -38,18 +38,14 @@ enum Rule {
     Seconds(usize),
 }
 
-/// The rules, as lines of the configuration file.
-pub(crate) fn lines() -> String {
-    let rules = ROOMS.map(|(room, rule, _)| match rule {
-        Rule::Last(count) => format!(r#""{NAMESPACE}#{room}" = "last:{count}""#),
-        Rule::Seconds(seconds) => format!(r#""{NAMESPACE}#{room}" = "{seconds}s""#),
-    });
-    rules.join("\n")
-}
-
-/// Makes the rules' namespace retain other events only briefly.
+/// Adds the rules, and makes their namespace retain other events only briefly.
 pub(crate) fn configure(spec: ClusterSpec) -> ClusterSpec {
-    spec.flag("--retention-by-namespace", &format!("{NAMESPACE}=10s/10s"))
+    let rules = ROOMS.map(|(room, rule, _)| match rule {
+        Rule::Last(count) => format!("{NAMESPACE}#{room}=last:{count}"),
+        Rule::Seconds(seconds) => format!("{NAMESPACE}#{room}={seconds}s"),
+    });
+    spec.setting("retention_by_room", &rules.join(","))
+        .setting("retention_by_namespace", &format!("{NAMESPACE}=10s/10s"))
 }
 
 /// The publisher and reader of the rooms.

@@ -33,8 +33,8 @@ struct Site {
 /// Five indexes, and a history that outlasts any test.
 fn spec() -> ClusterSpec {
     ClusterSpec::new(5)
-        .flag("--retention", "1h")
-        .flag("--retention-min", "1h")
+        .setting("retention", "1h")
+        .setting("retention_min", "1h")
 }
 
 /// Repeats an observation until it satisfies a condition.

@@ -12,7 +12,6 @@ use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::Session;
 use roomcast_testkit::wire::Wire;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::requests::merged;
 use super::{Checker, Effects, Exception, Way, generators, omissions};
@@ -92,26 +91,14 @@ fn of_ann(claims: &Value) -> Value {
 /// A node in production mode.
 struct Node {
     cluster: Cluster,
-    _files: TempDir,
 }
 
 impl Node {
     async fn start(policy: &str) -> Self {
-        let files = tempfile::tempdir().unwrap();
-        let mut spec = ClusterSpec::new(1);
-        spec.flags = vec!["--jwt-audience".to_owned(), "rooms".to_owned()];
-        for (flag, text) in [
-            ("--policy-file", policy),
-            ("--jwt-secret-file", jwt::SECRET),
-        ] {
-            let file = files.path().join(flag);
-            std::fs::write(&file, text).unwrap();
-            spec = spec.flag(flag, file.to_str().unwrap());
-        }
-        Self {
-            cluster: Cluster::start(&spec).await.unwrap(),
-            _files: files,
-        }
+        let spec = ClusterSpec::new(1).production().client_tokens();
+        let spec = spec.setting("jwt_audience", "rooms").policy(policy);
+        let cluster = Cluster::start(&spec).await.unwrap();
+        Self { cluster }
     }
 
     /// Tries everything in the namespaces with a prefix.

@@ -27,7 +27,7 @@ async fn start() -> Cluster {
     tokio::spawn(axum::serve(listener, Router::new().route("/", post(echo))).into_future());
     // An invalid response is retried until the deadline.
     let spec = ClusterSpec::new(1)
-        .flag("--webhooks", &hooks)
+        .setting("webhooks", &hooks)
         .flag("--webhook-deadline", "3s");
     Cluster::start(&spec).await.unwrap()
 }

@@ -36,9 +36,9 @@ const NO_PING_MS: &str = "600000";
 /// A cluster that quickly detects a dead node and ends its sessions.
 fn spec(resume_window: &str) -> ClusterSpec {
     ClusterSpec::new(3)
-        .flag("--lease", "4s")
+        .setting("lease", "4s")
         .flag("--ping-interval-ms", NO_PING_MS)
-        .flag("--resume-window", resume_window)
+        .setting("resume_window", resume_window)
 }
 
 /// Connects a named socket to a node and joins it to the room.

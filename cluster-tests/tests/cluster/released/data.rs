@@ -2,6 +2,7 @@
 //! also after a snapshot and a full restart, and that it restores a release's backup.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::time::timeout;
 
 use super::want::{LATER, Want};
 use super::{RELEASES, released};
+use crate::document::wait_unready;
 
 const BACKUP: &str = "cluster.backup";
 
@@ -133,21 +135,63 @@ fn restore(cluster: &Cluster, node: usize) {
     assert!(record["state_bytes"].as_u64() > Some(0), "{record}");
 }
 
+/// Starts nodes as an upgrade does, on the directories that the release has last used.
+fn upgrade(cluster: &mut Cluster, spec: &ClusterSpec, nodes: Range<usize>) {
+    for node in nodes {
+        // The archive is a copy, and an unmarked copy would wait for all members.
+        std::fs::write(cluster.data_dir(node).join("newest"), "").unwrap();
+        let role = Role::of(spec, node);
+        cluster.start_as(node, spec, &role).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn old_data_keeps_its_settings_until_the_first_apply_and_a_lower_limit_waits() {
+    let mut cluster = stopped("3aecb68/data");
+    let want = Want::read(cluster.folder());
+    upgrade(&mut cluster, &want.spec(), 0..3);
+    let leases = ("roomcast_lease_held", &[][..]);
+    let has_all = |sums: &[f64]| sums == [4.0; 3];
+    cluster.wait_metric(leases, has_all).await.unwrap();
+    for node in 0..3 {
+        wait_unready(&cluster, node, "roomcast apply").await;
+        let read = http::get(cluster.api(node), "/v1/history?room=lobby").await;
+        assert_eq!(read.unwrap().status, 503);
+    }
+    let rules = ("roomcast_setting", &["retention-by-room"][..]);
+    let has_both = |sums: &[f64]| sums == [2.0; 3];
+    cluster.wait_metric(rules, has_both).await.unwrap();
+
+    let lower = want.spec().document.setting("retention_count", "1");
+    let outcome = cluster.try_apply(&lower, &["--yes"]).await.unwrap();
+    assert_eq!(outcome.code, Some(3), "{}", outcome.text);
+    cluster.wait_all_ready().await.unwrap();
+    want.all_is_there(&cluster).await;
+}
+
+/// The changelog's steps need neither `--create` nor consent to a loss.
+#[tokio::test]
+async fn sessions_of_the_last_release_recover_after_the_first_apply() {
+    let mut cluster = stopped("3aecb68/data");
+    let want = Want::read(cluster.folder());
+    let spec = want.spec();
+    upgrade(&mut cluster, &spec, 0..3);
+    let outcome = cluster.try_apply(&spec.document, &[]).await.unwrap();
+    assert_eq!(outcome.code, Some(0), "{}", outcome.text);
+    cluster.wait_all_ready().await.unwrap();
+    want.all_is_there(&cluster).await;
+}
+
 #[tokio::test]
 async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
     let mut cluster = stopped("3aecb68/data");
     let want = Want::read(cluster.folder());
-    let mut spec = want.spec();
-    let mode = spec.flags.iter().position(|flag| flag == "--mode").unwrap();
-    spec.flags[mode + 1] = "production".to_owned();
-    for node in 0..2 {
-        // An unmarked copy of a directory would wait for the third member.
-        std::fs::write(cluster.data_dir(node).join("newest"), "").unwrap();
-        cluster
-            .start_as(node, &spec, &Role::of(&spec, node))
-            .unwrap();
-    }
+    let spec = want.spec();
+    upgrade(&mut cluster, &spec.clone().production(), 0..2);
+    cluster.is_production = true;
+    cluster.apply(&spec.document).await.unwrap();
     cluster.wait_ready(0).await.unwrap();
+
     // Each of the four groups has level 11, on both nodes.
     let is_raised = |sums: &[f64]| sums.iter().all(|sum| *sum >= 44.0);
     let raised = cluster.wait_metric(("roomcast_feature_level", &[]), is_raised);
@@ -157,9 +201,12 @@ async fn an_upgrade_enables_the_safe_rules_while_a_member_is_down() {
         .unwrap();
 
     // The late member catches up. The checks need development mode, because they have no tokens.
-    cluster
-        .start_as(2, &want.spec(), &Role::of(&spec, 2))
-        .unwrap();
+    for node in &mut cluster.nodes {
+        node.kill9().unwrap();
+    }
+    upgrade(&mut cluster, &spec, 0..3);
+    cluster.is_production = false;
+    cluster.apply(&spec.document).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
     want.history_is_whole(&cluster, 2).await;
     want.a_session_resumes(&cluster, 2).await;

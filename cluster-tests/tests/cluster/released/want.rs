@@ -135,10 +135,12 @@ impl Want {
         serde_json::from_str(&text).unwrap()
     }
 
+    /// Three nodes, whose document has the settings that the release had as flags.
     pub(super) fn spec(&self) -> ClusterSpec {
-        let mut spec = ClusterSpec::new(3);
-        spec.flags.extend_from_slice(&self.flags);
-        spec
+        let set = |spec: ClusterSpec, flag: &[String]| {
+            spec.setting(&flag[0][2..].replace('-', "_"), &flag[1])
+        };
+        self.flags.chunks(2).fold(ClusterSpec::new(3), set)
     }
 
     /// A restored cluster keeps the position of each event, under a new epoch.

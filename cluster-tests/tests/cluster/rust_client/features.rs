@@ -93,8 +93,8 @@ async fn a_second_subscriber_ends_the_first_and_gets_its_unhandled_events() {
 #[tokio::test]
 async fn a_subscribers_loss_is_reported_until_the_application_has_handled_it() {
     let spec = ClusterSpec::new(1)
-        .flag("--retention-count", "5")
-        .flag("--subscriber-events", "5");
+        .setting("retention_count", "5")
+        .setting("subscriber_events", "5");
     let cluster = nodes(spec).await;
     let connect = || client(cluster.clients()[0], Transports::WebSocket);
     let subscribe = async || {

@@ -11,7 +11,7 @@ use roomcast_client::{
 };
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
 use roomcast_cluster_tests::http;
-use roomcast_cluster_tests::jwt::{AUDIENCE, SECRET, sign};
+use roomcast_cluster_tests::jwt::sign;
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -46,24 +46,13 @@ fn counting(token: impl Fn(&str, usize) -> Provided) -> impl Fn(String) -> Ready
 
 struct Node {
     cluster: Cluster,
-    _files: tempfile::TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let (files, mut spec) = (tempfile::tempdir().unwrap(), ClusterSpec::new(1));
-        for (flag, text) in [
-            ("--jwt-secret-file", SECRET),
-            ("--policy-file", "['/']\nlobby = 'join publish history'"),
-        ] {
-            let path = files.path().join(flag);
-            std::fs::write(&path, text).unwrap();
-            spec = spec.flag(flag, path.to_str().unwrap());
-        }
-        Self {
-            cluster: nodes(spec.flag("--jwt-audience", AUDIENCE)).await,
-            _files: files,
-        }
+        let spec = ClusterSpec::new(1).client_tokens();
+        let cluster = nodes(spec.policy("['/']\nlobby = 'join publish history'")).await;
+        Self { cluster }
     }
 
     fn client(&self) -> Client {

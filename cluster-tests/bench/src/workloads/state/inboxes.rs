@@ -108,13 +108,10 @@ async fn catch_up(node: &Node) -> io::Result<f64> {
 async fn change_limit(node: &Node) -> io::Result<Duration> {
     let is_done = Cell::new(false);
     let change = async {
-        let limit = || node.metric("roomcast_setting", &["key=\"retention-bytes\""]);
-        let before = limit().await?;
-        node.write_limit(2 * RETENTION_GIB)?;
-        node.cluster.nodes[0].hang_up()?;
-        while limit().await? <= before {
-            sleep(POLL).await;
-        }
+        let doubled = format!("{}GiB", 2 * RETENTION_GIB);
+        let document = node.cluster.document.clone();
+        let document = document.setting("retention_bytes", &doubled);
+        node.cluster.apply(&document).await?;
         node.settle().await?;
         is_done.set(true);
         io::Result::Ok(())

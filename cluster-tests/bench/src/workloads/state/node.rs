@@ -1,4 +1,4 @@
-//! Fills, restarts and reconfigures the measured node. The caller sets the deadline for all waits.
+//! Fills and restarts the measured node. The caller sets the deadline for all waits.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,7 +17,6 @@ use crate::load::api::Api;
 use crate::{Meter, WARM_UP, spec_of};
 
 pub(super) const RETENTION_GIB: u32 = 64;
-const CONFIG_FILE: &str = "node.toml";
 /// The most publishes that one request may have.
 const BATCH: usize = 1_000;
 const ATTEMPTS: usize = 600;
@@ -35,26 +34,16 @@ impl Node {
             .flag("--groups", "1")
             .flag("--memory-limit", "64GiB")
             .flag("--transfer-bytes-per-second", "1GiB")
-            .flag("--namespaces-max", "1000000")
-            .flag("--retention-count", "100000000")
-            .flag("--retention", "7d")
-            .flag("--retention-min", "7d")
-            .flag("--retention-by-namespace", "/ruled*=2s/1s")
-            .flag("--retention-by-room", "/ruled*#inbox:*=7d");
-        let cluster = Cluster::prepare(&spec)?;
-        let config = cluster.folder().join(CONFIG_FILE);
-        let spec = spec.flag("--config", &config.to_string_lossy());
-        let mut node = Self { cluster, spec };
-        node.write_limit(RETENTION_GIB)?;
-        node.cluster.run(&node.spec).await?;
-        // The rules take effect only after the node has proposed its settings.
+            .setting("namespaces_max", "1000000")
+            .setting("retention_count", "100000000")
+            .setting("retention", "7d")
+            .setting("retention_min", "7d")
+            .setting("retention_by_namespace", "/ruled*=2s/1s")
+            .setting("retention_by_room", "/ruled*#inbox:*=7d");
+        let spec = spec.setting("retention_bytes", &format!("{RETENTION_GIB}GiB"));
+        let cluster = Cluster::start(&spec).await?;
         sleep(WARM_UP).await;
-        Ok(node)
-    }
-
-    pub(super) fn write_limit(&self, gib: u32) -> io::Result<()> {
-        let text = format!("[cluster]\nretention_bytes = \"{gib}GiB\"\n");
-        fs::write(self.cluster.folder().join(CONFIG_FILE), text)
+        Ok(Self { cluster, spec })
     }
 
     pub(super) async fn metric(&self, name: &str, labels: &[&str]) -> io::Result<f64> {
