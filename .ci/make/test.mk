@@ -10,7 +10,8 @@ test-all: ## Run every test and check that `make test` omits; STRICT=1 turns a s
 	@node .ci/test/run.mjs test-all
 
 test-manual: test-programs interop ## Execute the manual's code blocks; PAGES=docs/guides/networking.md selects pages, TIMES=10 repeats them
-	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V" iproute2 curl openssl jq procps
+	@.ci/need "PATH=\$$PATH:/usr/sbin && ip -V && curl -V && openssl version && jq -V && pkill -V \
+		&& test -x /lib/systemd/systemd && useradd --help && git --version" iproute2 curl openssl jq procps systemd passwd git
 	$(VENV)/bin/python -B -m unittest discover -q -s $(MANUAL)
 	RUST_EXAMPLES=$(TARGET)/debug/examples BENCH_BIN=$(TARGET)/debug/roomcast-bench \
 		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(TESTED_BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)

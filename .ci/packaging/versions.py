@@ -39,7 +39,7 @@ ENCODINGS = {
     "node/src/backup/file.rs": "the backup",
 }
 # Of these files, only the constants that CONSTANT matches count.
-NUMBERS = {"node/src/backup/restore.rs": "the backup"}
+NUMBERS = {"node/src/backup/restore.rs": "the backup", "node/platform/src/tls/secret.rs": "the sealed document"}
 CONSTANT = re.compile(r"\bconst (\w*(?:VERSION|LEVEL|FORMAT)\w*): \w+ = ([^;]+);")
 FOLDERS = {
     "proto/proto/": "the protobuf messages",

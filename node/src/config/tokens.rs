@@ -21,9 +21,9 @@ const NAME_BYTES_MAX: usize = 63;
 const TOKENS_MAX: usize = 65_536;
 /// The largest file. It has 256 bytes for each token's line.
 const FILE_BYTES_MAX: u64 = 256 * TOKENS_MAX as u64;
-pub(super) const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is all or a list of \
-    publish,read,sockets,backend,operate, optionally followed by namespaces such as /chat,/org-*; \
-    to create one: echo ops all $(openssl rand -hex 32)";
+pub(super) const FORM: &str = "a file whose lines are `NAME SCOPES TOKEN`, where SCOPES is all or \
+    a list of publish,read,sockets,backend,operate, optionally followed by namespaces such as \
+    /chat,/org-*; to create one: echo ops all $(openssl rand -hex 32)";
 
 /// The tokens of the API port. Several can be valid at once, for rotation without downtime.
 #[derive(Clone, PartialEq, Eq)]

@@ -22,8 +22,8 @@ const SECRET_BYTES: std::ops::RangeInclusive<usize> = 24..=64;
 const SECRETS_MAX: usize = 4;
 const FORM: &str = "NAMESPACE=URL pairs separated by commas, for example \
      /orders=https://app.example/hooks,/shop-*=http://10.0.0.7/hooks";
-pub(super) const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; to create \
-    a secret: echo whsec_$(openssl rand -base64 32)";
+pub(super) const SECRET_FORM: &str = "whsec_ and the base64 of 24 to 64 random bytes on each line; \
+    to create a secret: echo whsec_$(openssl rand -base64 32)";
 
 /// One webhook endpoint.
 #[derive(Clone, PartialEq, Eq)]

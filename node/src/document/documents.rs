@@ -15,7 +15,8 @@ use tokio::sync::watch;
 use super::limits::{self, PendingLimit};
 use crate::config::{Bundle, Document, LiveDocument, Mode, ServeConfig};
 
-const NO_DOCUMENT: &str = "the cluster has no document, so it admits nobody; run `roomcast apply`";
+const NO_DOCUMENT: &str = "the cluster has no document, so it admits no client; run \
+    `roomcast apply`";
 
 /// Prepares the node's parts for a document, or for none.
 type Switch = Box<dyn Fn(Option<&Arc<Document>>) -> Result<(), String> + Send + Sync>;
@@ -236,7 +237,7 @@ impl DocumentLoader for Documents {
         match &opened {
             Ok(_) => tracing::info!(version, "loaded the cluster's document"),
             Err(problem) => {
-                self.switch(None).expect("a node can always admit nobody");
+                self.switch(None).expect("a node can always admit no client");
                 // The log's later entries, or the node's own document, usually end this.
                 if !self.has_own_secret {
                     tracing::warn!(version, problem, "no document is in effect");

@@ -1,4 +1,4 @@
-//! The limits whose reduction removes data for good, and which therefore wait for a confirmation.
+//! The limits whose reduction removes data permanently. They wait for a confirmation.
 //!
 //! No state records them. A limit is pending while the document's value is below that in effect.
 

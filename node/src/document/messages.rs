@@ -54,7 +54,7 @@ pub(super) struct Current {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Settled {
     pub(super) version: u64,
-    /// Why the node has not loaded that version, and admits nobody instead.
+    /// Why the node has not loaded that version, and admits no client instead.
     pub(super) problem: Option<String>,
 }
 

@@ -168,7 +168,7 @@ impl Service {
             return Err(ApplyError::Conflict(stored.version));
         }
         let opened = before.opened.as_ref().ok();
-        // A single development node applies the empty document by itself.
+        // A single development node applies the empty document automatically.
         let empty = Bundle::new(true, "", Default::default()).digest();
         let is_initial = (stored.version == 0 || opened.is_some_and(|it| it.digest == empty))
             && log.has_no_events().await.map_err(ApplyError::Unavailable)?;
@@ -286,10 +286,10 @@ impl Service {
 fn removal_lines(removals: &Removals) -> Vec<String> {
     let grace = show_duration(Duration::from_millis(removals.grace_ms));
     let expired = match removals.grace_ms {
-        0 => "events that are deleted for good".to_owned(),
+        0 => "events that are deleted permanently".to_owned(),
         _ => format!("events that are hidden, and return if this is undone within {grace}"),
     };
-    let evicted = "events that are evicted for good".to_owned();
+    let evicted = "events that are evicted permanently".to_owned();
     let all = [(expired, removals.expired), (evicted, removals.evicted)].into_iter();
     let lost = all.filter(|(_, count)| *count > 0);
     lost.map(|(what, count)| format!("{what}: {count}"))

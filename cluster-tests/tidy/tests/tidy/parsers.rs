@@ -58,6 +58,11 @@ const REVIEWED: &[(&str, usize)] = &[
     ("node/src/auth/tokens/fetch.rs", 1),
     ("node/src/diagnostics/gateways.rs", 1),
     ("node/src/diagnostics/remote.rs", 1),
+    // Messages between holders of the cluster's secret, and the document that they have encrypted.
+    ("node/src/document/documents.rs", 1),
+    ("node/src/document/operator.rs", 1),
+    ("node/src/document/propagation.rs", 1),
+    ("node/src/document/service.rs", 1),
     // The Rust client reads its own files, and messages within `message_bytes_max`.
     ("client-sdk/src/event.rs", 1),
     ("client-sdk/src/pubsub/presence.rs", 1),

@@ -53,7 +53,7 @@ pub(super) struct Args {
     /// Do not ask before sessions, streams or readers lose something
     #[arg(long)]
     yes: bool,
-    /// Put lowered limits into effect at once, which can evict events for good
+    /// Put lowered limits into effect at once, which can evict events permanently
     #[arg(long)]
     confirm: bool,
     /// How long to wait for a cluster with a majority
@@ -183,7 +183,7 @@ fn describe(preview: &Preview, confirms: bool) -> String {
     lines.extend(limits.map(|it| format!("{}: {} -> {}{when}", it.key, it.value, it.wanted)));
     if !preview.pending.is_empty() {
         let count = preview.evicted;
-        lines.push(format!("events that these limits evict for good: {count}"));
+        lines.push(format!("events that these limits evict permanently: {count}"));
     }
     for line in lines {
         text.push_str(&format!("\n  {}", printable::line(&line)));

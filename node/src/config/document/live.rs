@@ -23,7 +23,7 @@ impl fmt::Debug for LiveDocument {
 }
 
 impl LiveDocument {
-    /// A handle without a document, which admits nobody while `is_current` is false.
+    /// A handle without a document, which admits no client while `is_current` is false.
     pub(crate) fn gated(is_current: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
             current: watch::Sender::default(),
