@@ -12,7 +12,7 @@ use crate::socketio::{Ack, ConnectRequest, Decision, Event, Handler, Known, Sock
 
 const OLD: &str = "a secret of thirty-two bytes or more";
 const NEW: &str = "another secret with at least 32 bytes";
-const KEYS: &str = "jwt_secret_file = 'secret'";
+const KEYS: &str = "jwt_secret_file = 'secret'\njwt_audience = 'rooms'";
 const POLICY: &str = "['/']\n'chat:*' = 'join publish'\n['/o-{org}']\n['/app'.guests]";
 /// The reasons of the close frames for a temporary failure.
 const RETRY: [&str; 2] = ["overloaded", "no quorum"];
@@ -131,7 +131,8 @@ async fn expect_retry(mut wire: Wire) {
 
 fn login(org: &str) -> Value {
     let now_s = roomcast_platform::clock::unix_time().as_secs();
-    let claims = json!({ "sub": "ada", "org": org, "iat": now_s, "exp": now_s + 3600 });
+    let (iat, exp) = (now_s, now_s + 3600);
+    let claims = json!({ "sub": "ada", "aud": "rooms", "org": org, "iat": iat, "exp": exp });
     json!({ "token": jwt::sign(claims.as_object().unwrap(), OLD), "recovery": true })
 }
 
@@ -212,7 +213,7 @@ async fn a_client_is_asked_at_once_for_a_token_that_the_new_document_accepts() {
     auth["meta"] = true.into();
     let (mut wire, _) = served.connect("/", &auth).await;
     served
-        .apply(&format!("{KEYS}\njwt_audience = 'b'\n{POLICY}"))
+        .apply(&format!("{}\n{POLICY}", KEYS.replace("rooms", "other")))
         .await;
     let warning = wire.next().await;
     let warning: Value = serde_json::from_str(&warning[2..]).unwrap();

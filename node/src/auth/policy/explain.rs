@@ -26,7 +26,7 @@ pub(crate) enum Action<'a> {
 #[derive(Debug)]
 pub(crate) struct ActionVerdict {
     pub(crate) is_allowed: bool,
-    /// One sentence for each rule that concerns the action, in the order of the file.
+    /// One sentence for each rule that concerns the action, in the order of their lines.
     pub(crate) reasons: Vec<String>,
 }
 
@@ -107,7 +107,7 @@ impl Permissions {
         })
     }
 
-    /// Returns the file's headers, with a token's values in place of the claims that it has.
+    /// Returns the policy's headers, with a token's values in place of the claims that it has.
     pub(crate) fn namespaces_of(&self, claims: Option<&Claims>) -> Vec<String> {
         let names = |section: &Section| {
             let bound = section.binding.as_ref().zip(claims);

@@ -25,7 +25,7 @@ pub(crate) const SIZE_FORM: &str =
 /// Grants rights in rooms. Rules only add rights, so their order does not matter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rule {
-    /// The line in the file, counted from 1.
+    /// The line in the document, counted from 1.
     pub(super) line: usize,
     /// The pattern as written.
     pub(super) key: String,

@@ -129,7 +129,8 @@ async fn after_a_correction_a_client_gets_what_it_missed_in_its_rooms() {
     publish(&guarded, "room", 4).await;
     publish(&guarded, "inbox:ada", 5).await;
     assert_eq!(numbers(&mut ada).await, [5], "an automatic room is back");
-    for (room, replayed) in [("room", [2, 4]), ("inbox:ada", [3, 5])] {
+    // A replay repeats nothing that has arrived live.
+    for (room, replayed) in [("room", vec![2, 4]), ("inbox:ada", vec![3])] {
         assert_eq!(ada.ask(rejoin(room)).await["complete"], true);
         assert_eq!(numbers(&mut ada).await, replayed);
     }

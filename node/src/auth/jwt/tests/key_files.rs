@@ -32,7 +32,7 @@ fn every_common_form_gives_the_same_key() {
 }
 
 #[test]
-fn an_unusable_key_is_rejected_with_its_cause_at_a_reload_too() {
+fn an_unusable_key_is_rejected_with_its_cause() {
     let (rsa, p256) = (file("rsa.public.pem"), file("p256.public.pem"));
     let line = rsa.lines().nth(2).unwrap();
     for (text, cause) in [
