@@ -45,8 +45,8 @@ impl Ownership {
 }
 
 impl Assignment {
-    /// Whether a socket that was admitted under `earlier` may stay. It may not if whoever could
-    /// have admitted it no longer serves its namespace.
+    /// Whether a socket that was admitted under `earlier` may stay. It may not if an owner that
+    /// could have admitted it no longer serves its namespace.
     pub(super) fn continues(&self, earlier: &Self) -> bool {
         match (self, earlier) {
             (Self::Unowned, Self::Unowned) => true,
