@@ -81,7 +81,7 @@ groups:
           severity: warning
         annotations:
           summary: "the disk is nearly full: new writes are rejected"
-          description: "free space on the data directory's disk or enlarge it, or lower retention or retention-bytes and run `roomcast config confirm`; if that frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
+          description: "free space on the data directory's disk or enlarge it, or apply a lower retention or retention-bytes and run `roomcast config confirm`; if that frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
           manual: "guides/disks.md#full-disks"
       - alert: RoomcastPeerDown
         expr: "max by (cluster, namespace, job, node) (roomcast_peer_up < 1)"
@@ -164,6 +164,15 @@ groups:
           summary: "this node has no lease in a group: it disconnects that group's clients"
           description: "make sure that a majority of the voters is running and can reach each other, and that the node's disk is neither stalled nor full; see docs/guides/cluster.md#members"
           manual: "guides/cluster.md#members"
+      - alert: RoomcastNoDocument
+        expr: "roomcast_document_loaded < 1"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "this node has no document in effect: it admits no clients, backends or API tokens"
+          description: "run `roomcast apply`; use `roomcast apply --create` only if the nodes of a new cluster are waiting to be created; see docs/guides/settings.md#changing-settings"
+          manual: "guides/settings.md#changing-settings"
       - alert: RoomcastNotReady
         expr: "roomcast_ready < 1"
         for: 5m
@@ -324,17 +333,26 @@ groups:
           severity: warning
         annotations:
           summary: "a change of retention hides events: they are deleted when its grace period ends"
-          description: "to restore the events, put the previous retention settings back; to delete them now, run `roomcast config confirm`; see docs/guides/monitoring.md#hidden-events"
+          description: "to restore the events, apply the previous retention settings again; to delete them now, run `roomcast config confirm`; see docs/guides/monitoring.md#hidden-events"
           manual: "guides/monitoring.md#hidden-events"
-      - alert: RoomcastAccessSettingsDiffer
-        expr: "max by (cluster, namespace, job) (roomcast_access_differences > 0)"
-        for: 30m
+      - alert: RoomcastLimitsPending
+        expr: "max by (cluster, namespace, job) (roomcast_limits_pending > 0)"
+        for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "access settings differ between nodes: a client's permissions depend on its node"
-          description: "unless a change is still rolling out, give every node the same value of the setting that `roomcast status` names; see docs/guides/monitoring.md#differing-access-settings"
-          manual: "guides/monitoring.md#differing-access-settings"
+          summary: "the document lowers a limit that would evict events: the old limit stays in effect"
+          description: "to evict the events, run `roomcast config confirm`; to keep them, put the old limit back and run `roomcast apply`; see docs/guides/settings.md#changing-settings"
+          manual: "guides/settings.md#changing-settings"
+      - alert: RoomcastDocumentHasOldSecret
+        expr: "max by (cluster, namespace, job) (roomcast_document_old_secret > 0)"
+        for: 60m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the document is encrypted with a cluster secret that is no longer the first"
+          description: "when all nodes have the same first secret, run `roomcast apply`; remove the old secret only after that; see docs/guides/settings.md#changing-settings"
+          manual: "guides/settings.md#changing-settings"
       - alert: RoomcastFileRefused
         expr: "roomcast_file_refused > 0"
         for: 1m
@@ -342,7 +360,7 @@ groups:
           severity: warning
         annotations:
           summary: "the changed file for {{ $labels.key }} is invalid: its previous contents stay in effect only until the node restarts"
-          description: "look up the error in the node's server log, and correct the file before the node restarts; for the key `config`, then send SIGHUP again; see docs/guides/settings.md#rejected-files"
+          description: "look up the error in the node's server log, and correct the file before the node restarts; see docs/guides/settings.md#rejected-files"
           manual: "guides/settings.md#rejected-files"
       - alert: RoomcastTokenKeysMissing
         expr: "max by (cluster, namespace, job, issuer) (roomcast_provider_keys < 1)"
@@ -452,12 +470,12 @@ groups:
           summary: "clients read events too slowly and have to catch up from the Raft log"
           description: "run `roomcast explain --slow` to list the slow clients; see docs/guides/monitoring.md#why-an-event-did-not-arrive"
           manual: "guides/monitoring.md#why-an-event-did-not-arrive"
-      - alert: RoomcastSettingsDiffer
-        expr: "roomcast_settings_differing > 0"
-        for: 1440m
+      - alert: RoomcastRestartPending
+        expr: "roomcast_settings_awaiting_restart > 0"
+        for: 60m
         labels:
           severity: warning
         annotations:
-          summary: "this node's configuration differs from the cluster settings in effect"
-          description: "run `roomcast status` to list the settings that differ, then use the same values on every node; the most recent change is in effect; see docs/guides/settings.md#changing-settings"
+          summary: "changed settings in a node's configuration file wait for a restart"
+          description: "restart the nodes that `roomcast status` names, one at a time, or undo the change; see docs/guides/settings.md#changing-settings"
           manual: "guides/settings.md#changing-settings"

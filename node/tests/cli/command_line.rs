@@ -133,7 +133,8 @@ fn a_port_in_use_is_reported_once() {
     let rest = ["--api-addr", "127.0.0.1:0", "--peer-addr", "127.0.0.1:0"];
     let place = dir.path().to_str().unwrap();
     let cluster = ["--initial-cluster", "1=127.0.0.1:1", "--data-dir", place];
-    let output = roomcast(&[&flags[..], &rest, &cluster].concat(), &[]);
+    let mode = [("ROOMCAST_MODE", "development")];
+    let output = roomcast(&[&flags[..], &rest, &cluster].concat(), &mode);
     let text = stderr(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert_eq!(text.matches("Address already in use").count(), 1, "{text}");

@@ -186,20 +186,14 @@ fn the_generated_files_serve_the_commands_and_survive_a_change_of_the_mode() {
     for (mode, version) in [("development", 1), ("production", 2), ("production", 2)] {
         let mut dev = Dev::start_at(dir.path(), port, &["--mode", mode]);
         dev.line("ready: open");
-        for (command, expected) in [
-            (
-                &["status", "--config", config][..],
-                "on all 3 nodes".to_owned(),
-            ),
-            (
-                &["apply", document],
-                format!("version {version} is unchanged"),
-            ),
-        ] {
-            let output = roomcast(command, &[]);
-            let text = String::from_utf8_lossy(&output.stdout);
-            assert!(text.contains(&expected), "{text}{}", stderr(&output));
-        }
+        until_blocking("the status lists all nodes", || {
+            let status = roomcast(&["status", "--config", config], &[]).stdout;
+            String::from_utf8_lossy(&status).contains("on all 3 nodes")
+        });
+        let output = roomcast(&["apply", document], &[]);
+        let text = String::from_utf8_lossy(&output.stdout);
+        let expected = format!("version {version} is unchanged");
+        assert!(text.contains(&expected), "{text}{}", stderr(&output));
         let pid = Pid::from_raw(dev.process.id().try_into().unwrap());
         kill(pid, Signal::SIGTERM).unwrap();
         assert!(dev.process.wait().unwrap().success());

@@ -79,7 +79,7 @@ fn a_shortened_list_of_warnings_says_how_many_it_omits() {
 fn a_failed_command_names_the_unknown_variable_that_may_be_its_cause() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = taken.local_addr().unwrap();
-    let serve = format!("serve {SINGLE_NODE} --client-addr {address}");
+    let serve = format!("serve --mode development {SINGLE_NODE} --client-addr {address}");
     for line in ["config check", &serve] {
         let arguments = Vec::from_iter(line.split_whitespace());
         let output = roomcast(&arguments, &[("ROOMCAST_API_TOKEN", "1")]);
