@@ -17,7 +17,7 @@ document: |
   cors_origins        = ["https://app.example.com"]
   jwt_audience        = "rooms.example.com"
   jwt_secret_file     = "secrets/jwt-secret"
-  api_token_file      = "secrets/api-tokens"
+  api_token_file      = "secrets/tokens"
   webhook_secret_file = "secrets/webhook-secrets"
   webhooks            = { "/orders" = "https://app.example.com/hooks" }
   backends            = { "/chat" = "chat" }

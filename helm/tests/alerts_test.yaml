@@ -222,16 +222,16 @@ tests:
       - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastEventsHidden",alertstate="firing"})
         eval_time: 6m
 
-  - name: access settings that differ only during a rollout raise no alert
+  - name: a document that has the old secret only during a rotation raises no alert
     interval: 1m
     input_series:
-      - series: 'roomcast_access_differences{namespace="rooms",pod="rel-roomcast-0"}'
-        values: 1x20 0 1x40
+      - series: 'roomcast_document_old_secret{namespace="rooms",pod="rel-roomcast-0"}'
+        values: 1x50 0 1x70
     promql_expr_test:
-      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastAccessSettingsDiffer",alertstate="firing"})
-        eval_time: 20m
-      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastAccessSettingsDiffer",alertstate="firing"})
-        eval_time: 55m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastDocumentHasOldSecret",alertstate="firing"})
+        eval_time: 50m
+      - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastDocumentHasOldSecret",alertstate="firing"})
+        eval_time: 115m
         exp_samples:
           - {labels: '{severity="warning",namespace="rooms"}', value: 1}
 

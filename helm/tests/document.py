@@ -15,11 +15,11 @@ from render import EMPTY_NAMESPACE, Claim, Live, Renderer, live_objects
 
 # What the reader's Secrets hold, by their keys.
 FILES = {
-    "api-tokens": "ops all token-1-for-all-of-the-operators\nchat backend token-2-for-one-backend-program\n",
+    "tokens": "ops all token-1-for-all-of-the-operators\nchat backend token-2-for-one-backend-program\n",
     "webhook-secrets": "whsec_" + 43 * "A" + "=\n",
     "jwt-secret": 4 * "0123456789abcdef" + "\n",
 }
-TOKENS = 'document=api_token_file = "secrets/api-tokens"'
+TOKENS = 'document=api_token_file = "secrets/tokens"'
 
 
 def config_map(docs: list[Doc]) -> Doc:
