@@ -66,7 +66,7 @@ export class Chat {
   watchMembers() {
     this.client.presence("lobby").subscribe((members) => {
       showMembers(members, this.user, (peer) => this.open(this.direct(peer)));
-      if (members.error) this.#retries.add(this.watchMembers);
+      if (members.error && !members.error.retrying) this.#retries.add(this.watchMembers);
     });
   }
 
@@ -74,7 +74,7 @@ export class Chat {
     const inbox = this.client.subscribe(this.inbox, {
       onEvent: (event) => this.accept(event, 1),
       onGap: () => {}, // The user can still open a conversation from the member list.
-      onError: () => this.#retries.add(this.watchInbox),
+      onError: (error) => error.retrying || this.#retries.add(this.watchInbox),
     });
     const page = await inbox.ready.then(() => inbox.loadOlder(INVITATIONS_MAX)).catch(console.error);
     for (const event of page?.events ?? []) this.accept(event, 0);

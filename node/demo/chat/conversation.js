@@ -33,6 +33,8 @@ export class Conversation {
   problem = "";
   /** @type {Subscription<Events, Profile> | undefined} */
   #subscription;
+  /** @type {Subscription<Events, Profile> | undefined} The latest subscription, also while a withdrawn permission pauses it. */
+  #latest;
   #chat;
 
   /** @param {Chat} chat @param {{name?: string, peer?: string}} target */
@@ -64,12 +66,17 @@ export class Conversation {
       return onError(error);
     }
     // The option `last` would make the subscription fail in a room without the permission `history`.
-    this.#subscription = this.#chat.client.subscribe(this.name, {
+    this.#latest?.unsubscribe();
+    this.#subscription = this.#latest = this.#chat.client.subscribe(this.name, {
       onEvent: (event) => toMessages(event).forEach((message) => this.#append(message)),
       onDelete: ({ id }) => this.#update({ messages: this.messages.filter((message) => message.id !== id) }),
       onSignal: ({ name, sender }) => name === "typing" && this.#setTyping(sender?.identity, true),
       onGap: () => this.#update({ incomplete: true }),
       onError,
+      onResume: () => {
+        this.#subscription = this.#latest;
+        this.#update({ problem: "" });
+      },
     });
     // The messages of an ended subscription stay until the history can replace them.
     const stale = new Set(this.messages);
