@@ -6,7 +6,9 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue, RETRY_AFTER};
+use hyper::header::{
+    ACCESS_CONTROL_ALLOW_ORIGIN, AUTHORIZATION, CONNECTION, HOST, HeaderValue, RETRY_AFTER,
+};
 use hyper_util::rt::TokioIo;
 use roomcast_testkit::wire::WireError;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -51,6 +53,8 @@ pub struct Answer {
     pub body: String,
     /// The `Retry-After` header.
     pub retry_after: Option<String>,
+    /// The `Access-Control-Allow-Origin` header.
+    pub allowed_origin: Option<String>,
 }
 
 /// GET.
@@ -164,14 +168,14 @@ async fn exchange(
     let exchange = async {
         let response = sender.send_request(request).await?;
         let status = response.status().as_u16();
-        let retry_after = response.headers().get(RETRY_AFTER);
-        let retry_after = retry_after.and_then(|value| value.to_str().ok());
-        let retry_after = retry_after.map(ToOwned::to_owned);
+        let [retry_after, allowed_origin] = [RETRY_AFTER, ACCESS_CONTROL_ALLOW_ORIGIN]
+            .map(|name| Some(response.headers().get(name)?.to_str().ok()?.to_owned()));
         let body = response.into_body().collect().await?.to_bytes();
         Ok(Answer {
             status,
             body: String::from_utf8_lossy(&body).into_owned(),
             retry_after,
+            allowed_origin,
         })
     };
     tokio::pin!(connection);

@@ -73,6 +73,12 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::apply`].
     pub async fn apply_again(&self) -> io::Result<()> {
+        // A single development node applies an empty document, which would be a competing write.
+        if let (false, Some(&only), 1) =
+            (self.is_production, self.members.first(), self.members.len())
+        {
+            self.wait_ready(only).await?;
+        }
         self.apply(&self.document).await.map(drop)
     }
 
@@ -93,7 +99,7 @@ impl Cluster {
         ApplyOutcome::of(self.start_apply(&file, flags)?).await
     }
 
-    /// Starts `roomcast apply` without a terminal. Its seeds are all members that were ever started.
+    /// Starts `roomcast apply` without a terminal. Its seeds are all members ever started.
     ///
     /// # Errors
     /// When the command cannot be started.

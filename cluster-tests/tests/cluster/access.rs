@@ -89,17 +89,16 @@ async fn comments_are_not_credentials_and_commenting_one_out_withdraws_it() {
         assert!(!is_jwt_secret(&cluster, comment).await, "{comment}");
     }
 
-    let other = SECRET.to_uppercase();
-    let tokens = format!("# ops all {SECRET}\nother all {other}\n");
-    let withdrawn = (spec.document.file("api_token_file", &tokens))
-        .file("jwt_secret_file", &format!("# {SECRET}\n{other}\n"));
+    let withdrawn = (spec.document)
+        .file("api_token_file", &format!("# ops all {SECRET}\n"))
+        .file("jwt_secret_file", &format!("# {SECRET}\n"));
     cluster.apply(&withdrawn).await.unwrap();
     assert!(!is_api_token(&cluster, SECRET).await);
     assert!(!is_jwt_secret(&cluster, SECRET).await);
 }
 
 #[tokio::test]
-async fn a_document_with_json_or_only_comments_as_credentials_is_invalid() {
+async fn a_document_with_json_as_credentials_is_invalid() {
     let folder = tempfile::tempdir().unwrap();
     let check = async |key: &str, text: &str| {
         let mut document = Document::default().file(key, text);
@@ -118,7 +117,9 @@ async fn a_document_with_json_or_only_comments_as_credentials_is_invalid() {
     ] {
         let commented = format!("{}\n{start}{secret}\n", COMMENTS.join("\n"));
         assert_eq!(check(key, &commented).await.map(drop), Ok(()), "{key}");
-        assert!(check(key, &COMMENTS.join("\n")).await.is_err(), "{key}");
+        // The last key or token can be withdrawn, but a webhook's request needs a signature.
+        let emptied = check(key, &COMMENTS.join("\n")).await;
+        assert_eq!(emptied.is_err(), key == "webhook_secret_file", "{key}");
         for json in [
             set.to_string(),
             format!("{set:#}"),

@@ -103,7 +103,7 @@ async fn an_invalid_token_line_fails_the_apply_names_the_line_and_changes_nothin
     let error = apply_exits(&cluster, &replaced("publish,raed"), &["--yes"], 2).await;
     assert_has(&error, &["cluster.toml", "api_token_file", "line 2"]);
     assert!(!error.contains(NEW_API_TOKEN), "{error}");
-    assert_eq!(cluster.metric_total(VERSION, &[]).await, 1.0);
+    assert_eq!(versions(&cluster).await, [1]);
     assert_eq!(key_at(&cluster, 0, NEW_KEY).await, Admission::Rejected);
     assert_eq!(read_lobby(&cluster, 0, NEW_API_TOKEN).await.status, 401);
 
@@ -133,7 +133,7 @@ async fn a_loss_is_counted_on_all_nodes_and_needs_consent() {
     );
     let refused = apply_exits(&cluster, &narrower, &[], 1).await;
     assert_has(&refused, &[&loss[..], &["--yes"]].concat());
-    assert_eq!(cluster.metric_by_node(VERSION, &[]).await, [2.0, 2.0]);
+    assert_eq!(versions(&cluster).await, [2, 2]);
     assert!(users[1].publish(json!("lobby"), "e", &[]).await.is_ok());
 
     assert_has(

@@ -47,8 +47,7 @@ async fn empty_disks_wait_and_competing_commands_create_one_cluster() {
     wait_lobby(&cluster, 1, 1).await;
     let mut ids = BTreeSet::new();
     for node in 0..3 {
-        let status = operate(&cluster, node, &["status", "--json"]).await;
-        let status: Value = serde_json::from_str(&status).unwrap();
+        let status = status(&cluster, node).await;
         ids.insert(status["cluster_id"].as_str().unwrap().to_owned());
     }
     assert_eq!(ids.len(), 1, "{ids:?}");

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use roomcast::internal::{ApplyError, Bundle, Operator};
+use roomcast::internal::{Bundle, DocumentError, Operator};
 use roomcast_cluster_tests::jwt::SECRET;
-use roomcast_platform::tls::ClusterSecret;
 
 use super::*;
 
@@ -26,8 +25,8 @@ async fn of_two_applies_that_previewed_one_version_only_one_commits() {
         second.0.commit(&second.1, 1, false)
     );
     let (winner, loser) = match outcomes {
-        (Ok(_), Err(ApplyError::Conflict(2))) => ("/of-0", "/of-1"),
-        (Err(ApplyError::Conflict(2)), Ok(_)) => ("/of-1", "/of-0"),
+        (Ok(_), Err(DocumentError::Conflict(2))) => ("/of-0", "/of-1"),
+        (Err(DocumentError::Conflict(2)), Ok(_)) => ("/of-1", "/of-0"),
         outcomes => panic!("{outcomes:?}"),
     };
     for node in 0..3 {
@@ -36,7 +35,7 @@ async fn of_two_applies_that_previewed_one_version_only_one_commits() {
             assert_eq!(response, expected, "{namespace} at index {node}");
         }
     }
-    assert_eq!(cluster.metric_by_node(VERSION, &[]).await, [2.0; 3]);
+    assert_eq!(versions(&cluster).await, [2; 3]);
 }
 
 #[tokio::test]
@@ -45,8 +44,7 @@ async fn apply_succeeds_right_after_the_leader_or_the_first_seed_is_killed() {
     for (keys, kills_leader) in [([NEW_KEY, SECRET], true), ([SECRET, NEW_KEY], false)] {
         let victim = match kills_leader {
             true => {
-                let status = operate(&cluster, 0, &["status", "--json"]).await;
-                let status: Value = serde_json::from_str(&status).unwrap();
+                let status = status(&cluster, 0).await;
                 status["groups"][0]["leader"].as_u64().unwrap() as usize - 1
             }
             false => 0,

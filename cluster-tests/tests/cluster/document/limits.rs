@@ -78,8 +78,7 @@ async fn an_apply_without_a_majority_fails_and_its_limit_evicts_nothing_later() 
     // The survivor leads the document's group and still has its lease, so it could append.
     let transfer = ["transfer-leader", "--group", "0", "--to", "1"];
     eventually(LIMIT, 10 * POLL, || async {
-        let status = operate(&cluster, 0, &["status", "--json"]).await;
-        let status: Value = serde_json::from_str(&status).unwrap();
+        let status = status(&cluster, 0).await;
         let leads = status["groups"][0]["leader"] == 1;
         if !leads {
             operate(&cluster, 0, &transfer).await;

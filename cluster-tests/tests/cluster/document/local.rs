@@ -23,15 +23,15 @@ async fn an_origin_needs_no_restart_and_the_status_names_a_setting_that_does() {
             "/socket.io/?EIO=4&transport=polling",
         );
         let response = http::get_with_header(addr, path, ("origin", ORIGIN)).await;
-        response.unwrap().status
+        response.unwrap().allowed_origin
     };
     let other = with(&cluster, "cors_origins", "https://other.acme.example");
     cluster.apply(&other).await.unwrap();
-    assert_ne!(handshake(&cluster).await, 200);
+    assert_eq!(handshake(&cluster).await, None);
     let changed = with(&cluster, "cors_origins", ORIGIN).setting("retention", "1h");
     let output = cluster.apply(&changed).await.unwrap();
     assert_has(&output, &[ORIGIN, "retention"]);
-    assert_eq!(handshake(&cluster).await, 200);
+    assert_eq!(handshake(&cluster).await.as_deref(), Some(ORIGIN));
 
     // The signal neither reloads the file nor ends the node.
     fs::write(&file, "zone = 'south'\n").unwrap();

@@ -26,6 +26,7 @@ use roomcast_cluster_tests::http::{self, Answer};
 use roomcast_cluster_tests::jwt::{self, AUDIENCE};
 use roomcast_cluster_tests::process::roomcast_binary;
 use roomcast_cluster_tests::session::Session;
+use roomcast_platform::tls::ClusterSecret;
 use roomcast_testkit::wait::{ensure, eventually};
 use roomcast_testkit::wire::{Frame, Wire, WireError, prefix};
 use serde_json::{Value, json};
@@ -39,7 +40,6 @@ const API_TOKEN: &str = "app-0123456789abcdef";
 const NEW_API_TOKEN: &str = "new-fedcba9876543210";
 /// Replaces [`jwt::SECRET`].
 const NEW_KEY: &str = "the next secret of the tests, of thirty-two bytes or more";
-const VERSION: &str = "roomcast_document_version";
 
 /// Members in production mode, with a policy, a key for client tokens and an API token.
 fn spec(members: usize) -> ClusterSpec {
@@ -179,9 +179,31 @@ async fn wait_value(cluster: &Cluster, nodes: &[usize], metric: (&str, &[&str]),
     }
 }
 
-/// Waits until each running node has this version.
+/// A node's status, which the operator's token can read without a document.
+async fn status(cluster: &Cluster, node: usize) -> Value {
+    let secret: ClusterSecret = cluster.secret.parse().unwrap();
+    let bearer = format!("Bearer {}", secret.operator_token());
+    let header = ("authorization", bearer.as_str());
+    let response = http::get_with_header(cluster.api(node), "/v1/status", header).await;
+    serde_json::from_str(&response.unwrap().body).unwrap()
+}
+
+/// The version of each running node. The metric would lag, because it is sampled.
+async fn versions(cluster: &Cluster) -> Vec<u64> {
+    let mut versions = Vec::new();
+    for node in cluster.running() {
+        let status = status(cluster, node).await;
+        versions.push(status["document"]["version"].as_u64().unwrap());
+    }
+    versions
+}
+
+/// Waits until the metric of each running node has this version, and checks that it still has it.
 async fn wait_version(cluster: &Cluster, version: u32) {
-    wait_value(cluster, &cluster.running(), (VERSION, &[]), version.into()).await;
+    let (nodes, metric) = (cluster.running(), ("roomcast_document_version", &[][..]));
+    wait_value(cluster, &nodes, metric, version.into()).await;
+    let expected = vec![u64::from(version); nodes.len()];
+    assert_eq!(versions(cluster).await, expected);
 }
 
 /// Waits until `/readyz` responds with 503 and a reason that contains a text.

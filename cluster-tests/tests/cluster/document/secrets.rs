@@ -3,7 +3,6 @@
 use roomcast_cluster_tests::cluster::{CLUSTER_SECRET, Role};
 use roomcast_cluster_tests::data_files;
 use roomcast_cluster_tests::jwt::SECRET;
-use roomcast_platform::tls::ClusterSecret;
 
 use super::*;
 use crate::tls::{NEW_SECRET, restart_with};
@@ -99,7 +98,8 @@ async fn an_apply_with_a_wrong_secret_fails_with_the_reason_and_changes_nothing(
     let flags = ["--create", "--yes", "--timeout", "2s"];
     let error = apply_exits(&cluster, &with_keys(&cluster, &[NEW_KEY]), &flags, 1).await;
     assert_has(&error, &["another secret"]);
-    assert_eq!(cluster.metric_total(VERSION, &[]).await, 1.0);
+    CLUSTER_SECRET.clone_into(&mut cluster.secret);
+    assert_eq!(versions(&cluster).await, [1]);
     assert_eq!(key_at(&cluster, 0, NEW_KEY).await, Admission::Rejected);
 }
 

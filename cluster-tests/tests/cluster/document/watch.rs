@@ -80,7 +80,7 @@ async fn a_watcher_creates_the_cluster_follows_its_files_and_reports_an_invalid_
     assert_eq!(key_at(&cluster, 2, NEW_KEY).await, Admission::Admitted);
     watcher.edit(&rotated.setting("retention", "1h"));
     watcher.wait(200, "").await;
-    assert_eq!(cluster.metric_by_node(VERSION, &[]).await, [3.0; 3]);
+    assert_eq!(versions(&cluster).await, [3; 3]);
 }
 
 #[tokio::test]
