@@ -38,6 +38,9 @@ pub(crate) enum OperatorError {
     /// The configuration that names the cluster is invalid.
     #[error(transparent)]
     Lookup(#[from] LookupError),
+    /// The variable would override the secret in a second cluster's configuration.
+    #[error("ROOMCAST_SECRET would apply to both clusters; unset it, and pass --config instead")]
+    SecretOfOneCluster,
     /// None of the configuration's nodes responded.
     #[error("no node of the cluster responded\n  {}", .failures.join("\n  "))]
     NoNode {

@@ -36,7 +36,6 @@ pub(crate) struct LookupError {
 impl ConfigFlag {
     /// Whether the user has chosen the configuration or the secret, so that it was not just found.
     pub(super) fn is_named(&self) -> bool {
-        let is_set = |name| std::env::var_os(name).is_some_and(|text| !text.is_empty());
         self.path.is_some() || is_set("ROOMCAST_CONFIG") || is_set("ROOMCAST_SECRET")
     }
 
@@ -59,6 +58,11 @@ impl ConfigFlag {
             found => found,
         }
     }
+}
+
+/// An empty variable counts as unset.
+pub(super) fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|text| !text.is_empty())
 }
 
 fn is_installed_file_closed() -> bool {

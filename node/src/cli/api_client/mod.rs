@@ -21,7 +21,7 @@ use tokio::sync::OnceCell;
 use self::download::Download;
 use self::endpoint::{Endpoint, without_scheme};
 use super::error::OperatorError;
-use super::known_cluster::ConfigFlag;
+use super::known_cluster::{ConfigFlag, is_set};
 use super::text::escape_strings;
 use crate::api::http::BACKUP_PATH;
 use crate::api::http::scope_of;
@@ -64,7 +64,7 @@ pub(super) struct ApiClient {
         hide_env_values = true
     )]
     token_file: Option<String>,
-    /// Whether `api` belongs to another cluster than the configuration.
+    /// Whether `api` belongs to a second cluster, to which only its own configuration applies.
     #[arg(skip)]
     is_foreign: bool,
     #[arg(skip)]
@@ -231,7 +231,10 @@ impl ApiClient {
     async fn choose(&self) -> Result<Endpoint, OperatorError> {
         let ca_file = self.ca_file.as_deref();
         let cluster = match &self.api {
-            _ if self.is_foreign => None,
+            _ if self.is_foreign && self.config.path.is_none() => None,
+            _ if self.is_foreign && is_set("ROOMCAST_SECRET") => {
+                return Err(OperatorError::SecretOfOneCluster);
+            }
             Some(_) => self.config.find_optional()?,
             None => self.config.find()?,
         };
