@@ -188,14 +188,15 @@ test("a handshake without a version is Engine.IO 3", LIMIT, async () => {
   assert.match(await exchange(`http://${address}/socket.io/?transport=polling&b64=1`), /^\d+:0\{/);
 });
 
-test("the main namespace is acknowledged while nothing serves it", LIMIT, async (t) => {
-  const settings = { backends: { "/": "tests" } };
-  const { nodes, clients } = await ownNodes(2, { flags: ALLOW, mode: "production", settings, tokens: `tests all ${SECRET}\n`, policy: CHAT_POLICY });
+test("the main namespace is acknowledged while it has no owner, and then waits for its backend", LIMIT, async (t) => {
+  const { nodes, clients, apply } = await ownNodes(2, { flags: ALLOW, mode: "production", settings: UNOWNED, tokens: `tests all ${SECRET}\n`, policy: CHAT_POLICY });
   const moved = oldClient(t, await scatter(t, clients), { reconnection: true, reconnectionDelay: 50 });
   const early = oldClient(t, clients[0]), greetings = heard(moved, "hello");
   await until(() => early.connected && moved.connected && moved.io.engine.transport.name === "websocket");
   assert.equal(await total(nodes, 'connects_total{result="new"}'), 0);
-  const reply = Promise.race([call(early, "echo", 1), next(early, "disconnect")]);
+  await apply({ settings: { backends: { "/": "tests" } } });
+  await until(() => early.disconnected);
+  const late = oldClient(t, clients[0]), reply = Promise.race([call(late, "echo", 1), next(late, "disconnect")]);
   await application(t, (io) => io.on("connection", (socket) => socket.on("echo", (n, ack) => ack(n)).emit("hello")), { nodes, token: SECRET });
   assert.deepEqual(await reply, [1], "an event waits for the backend");
   await until(() => greetings.length > 0, 60_000);
