@@ -332,11 +332,10 @@ impl Cluster {
         others.iter().any(|it| is_listed(&it.peer_address()))
     }
 
-    /// Whether a member's configuration names no other node. In development mode, such a node
-    /// creates its cluster, and applies an empty document if it has none.
+    /// In development mode, such a member creates its cluster, and applies an empty document if it
+    /// has none.
     pub(crate) fn has_lone_member(&self) -> bool {
-        let members = self.members();
-        members.len() == 1 || members.iter().any(|it| it.knows_no_peers.get())
+        self.members().len() == 1
     }
 
     /// The flags that say which node this is, and where the others are.
