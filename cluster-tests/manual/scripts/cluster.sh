@@ -22,9 +22,6 @@ practice_history() {
 # practice_status NODE CONDITION: waits until the node's status meets the jq condition.
 practice_status() { eventually practice_matches "$1" status "$2"; }
 
-### retain-events
-export ROOMCAST_RETENTION_MIN=30m # the assertions read old events, however slow the machine is
-
 ### members
 practice_publish 1 before
 

@@ -1,22 +1,25 @@
 # Hidden set-up and assertions for docs/guides/settings.md.
 
-### start
-# The checksum after the JSON is no input for jq.
-for n in 1 2 3; do eventually jq -en 'input.proposed.retention == "30m"' data$n/settings.json; done
-
 ### changing-settings
-for n in 1 2 3; do practice_status $n '.settings[] | select(.key == "retention") | .value == "1h"'; done
-eventually practice_matches 1 problems 'all(.problems[]; .name != "SettingsDiffer")'
+for n in 1 2 3; do practice_matches $n status '.settings[] | select(.key == "retention") | .value == "1h"'; done
+
+### rotation
+old=$(printf %s "$practice_token" | sha256sum | cut -c1-8)
+curl -sf 127.0.0.1:4001/metrics > metrics
+grep "^roomcast_api_token_uses_total{.*fingerprint=\"$old\".* [1-9]" metrics
+sed -i 1d tokens
+apply
+fails practice_api 2 status
+practice_token=$(cut -d" " -f3 tokens)
+practice_api 2 status
 
 ### errors-and-warnings
-fails roomcast config check --config node1.toml --retention-by-room '/#inbox:{sub}=7d' 2> rejected
-grep -q 'only the policy takes claims' rejected
+sed '1i retention_by_room = "/#inbox:{sub}=7d"' cluster.toml > mistake.toml
+fails apply mistake.toml 2> rejected
+grep -q 'line 1.*only the policy takes claims' rejected
 
-# The status shows a rejected reload until the next good one.
-mistake='retention_by_room = { "/#inbox:{sub}" = "7d" }'
-echo "$mistake" >> node1.toml
-kill -HUP "$(cat node1.pid)"
+# The status shows an invalid configuration file until it is corrected.
+echo 'groups = 0' >> node1.toml
 eventually practice_matches 1 problems 'any(.problems[]; .name == "FileRefused")'
-sed -i '/^retention_by_room/d' node1.toml
-kill -HUP "$(cat node1.pid)"
+sed -i '/^groups/d' node1.toml
 eventually practice_matches 1 problems 'all(.problems[]; .name != "FileRefused")'
