@@ -17,6 +17,8 @@ from pathlib import Path
 from page import ROOT, PageError, Step, parts
 
 HERE = Path(__file__).resolve().parent
+# A page exits with this code if the platform cannot run its machines.
+EXIT_UNSUPPORTED = 77
 PAGES = ("README.md", "docs/**/*.md", "helm/README.md", "client-sdk/README.md", "client-sdk/*/README.md")
 # A page that takes longer than this is considered to hang.
 PAGE_SECONDS_MAX = 600
@@ -143,6 +145,9 @@ def run_part(found: list[Step], binary: Path, isolation: list[str]) -> str | Non
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(shell.pid, signal.SIGKILL)
             shell.wait()
+        if shell.returncode == EXIT_UNSUPPORTED:
+            print(f"UNSUPPORTED {found[0].location}: needs root, namespaces and cgroup2", flush=True)
+            return None
         if not (folder / "finished").exists():
             return report(found, folder, what)
     print(f"ok {time.monotonic() - started:4.0f} s  up to {found[-1].location}", flush=True)

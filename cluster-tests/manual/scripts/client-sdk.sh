@@ -22,12 +22,11 @@ openssl req -x509 $ec -subj /CN=authority -keyout authority.key -out authority.p
 openssl req -x509 $ec -subj /CN=node -CA authority.pem -CAkey authority.key -keyout tls.key -out tls.crt \
   -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost
 openssl rand -hex 32 > secret
-printf '["/"]\nlobby = "join"\n' > policy.toml
+printf 'jwt_secret_file = "secret"\njwt_audience = "rooms"\n["/"]\nlobby = "join"\n' > cluster.toml
 roomcast token --secret-file secret --aud rooms --sub ada > token
 roomcast token --secret-file secret --aud rooms --sub ada --claim-json 'room_grant={"room":"dm-7"}' > dm-7.token
 roomcast serve --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 --client-addr 127.0.0.1:3443 \
-  --client-tls-cert-file tls.crt --client-tls-key-file tls.key --jwt-secret-file secret --jwt-audience rooms \
-  --policy-file policy.toml 2> node.log &
+  --client-tls-cert-file tls.crt --client-tls-key-file tls.key --document cluster.toml --create 2> node.log &
 eventually curl -sf --cacert authority.pem https://localhost:3443/readyz
 "$RUST_EXAMPLES/tokens"
 roomcast client lobby --url https://localhost:3443 --ca-file authority.pem --client-token-file token --transport polling < /dev/null

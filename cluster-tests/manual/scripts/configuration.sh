@@ -3,7 +3,7 @@
 ### paths
 mkdir conf
 echo "ops all $(openssl rand -hex 32)" > conf/tokens
-printf 'api_token_file = "tokens"\npolicy_file = "missing.toml"\n' > conf/node.toml
-fails roomcast serve --config conf/node.toml 2> errors
-grep -F '`conf/missing.toml` cannot be read' errors
+printf 'api_token_file = "tokens"\njwt_key_file = "missing.pem"\n' > conf/cluster.toml
+fails roomcast apply --check conf/cluster.toml 2> errors
+grep -F '`conf/missing.pem` cannot be read' errors
 fails grep api_token_file errors

@@ -1,10 +1,6 @@
 # Hidden set-up and assertions for docs/guides/disks.md.
 
-### retain-events
-export ROOMCAST_RETENTION_MIN=20m # the assertions read old events, however slow the machine is
-
 ### before-the-loss
-sed -i 's/30m/20m/' node?.toml
 practice_publish 2 first
 # Bad input: an unknown node, and a removal that would leave no majority.
 rejected() { if "$@"; then echo "not rejected: $*" >&2; return 1; fi; }

@@ -84,7 +84,7 @@ grep -P '"hash":"[0-9a-f]{32}"' "$OUTPUT"
 
 ### tokens
 stop_dev
-dev --nodes 1 --data-dir one --api-token-file tokens
+dev --nodes 1 --data-dir one --document cluster.toml
 await_ready 3001
 test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401
 

@@ -1,8 +1,8 @@
 # Hidden set-up and assertions for docs/guides/monitoring.md.
 
 ### two-clusters
-# The practice cluster cannot bootstrap twice, so this part takes only its shell functions.
-source <(grep -E '^(start|stop|ready)\(\)' "$REPOSITORY/docs/guides/cluster.md")
+# The practice cluster cannot be created twice, so this part takes only its shell functions.
+source <(grep -E '^(start|stop|ready|apply)\(\)' "$REPOSITORY/docs/guides/cluster.md")
 status_matches() { curl -sf "127.0.0.1:400$1/v1/status" | jq -e "$2"; }
 three_voters='[.nodes[] | select(.votes and .up)] | length == 3'
 for n in 1 2 3; do
@@ -18,11 +18,13 @@ groups = 1
 END
   start $n
 done
+touch cluster.toml
+apply --create
 for n in 1 2 3; do ready $n; eventually status_matches $n "$three_voters"; done
 older=$(status_matches 1 .cluster_id)
 for n in 1 2 3; do stop $n; done
 rm -r data1
-start 1; ready 1
+start 1; apply --create
 start 2; start 3
 eventually test -e data1/superseded.json
 ready 2; ready 3

@@ -24,7 +24,7 @@ grep -q token_invalid rejected
 
 ### restricting-a-namespace
 ADA=$(roomcast token --secret-file jwt-secret --aud rooms.acme.example --sub ada --claim org=acme)
-decides() { roomcast policy check --token "$ADA" --policy customers.toml --action connect --namespace "$1" | grep -F "$2"; }
+decides() { roomcast policy check --token "$ADA" --document customers.toml --action connect --namespace "$1" | grep -F "$2"; }
 decides /org-acme allowed
 decides /org-globex 'the claim `org` must be "globex"'
 decides /org-acme/admin 'the claim `role` must be "admin"'
@@ -85,9 +85,9 @@ sed -i 's|keycloak.internal|127.0.0.1:3010|' jwks.toml
 node_pid=
 restart() {
   if [ "$node_pid" ]; then kill "$node_pid"; wait "$node_pid"; fi
-  cat claim.toml "$@" > roomcast.toml
-  roomcast serve --config roomcast.toml --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
-    --policy-file policy.toml --jwt-secret-file jwt-secret 2> node.log & node_pid=$!
+  cat claim.toml "$@" - policy.toml <<< 'jwt_secret_file = "jwt-secret"' > cluster.toml
+  roomcast serve --config "${local:-/dev/null}" --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
+    --document cluster.toml --create 2> node.log & node_pid=$!
   await_ready 3000
 }
 connect() { roomcast check --url http://127.0.0.1:3000 --room user:42 --client-token-file "$1"; }
@@ -98,7 +98,7 @@ roomcast status > status || true
 grep -q "has no keys of the token provider" status
 roomcast token --secret-file jwt-secret --identity-claim user_id --sub 42 --aud rooms.acme.example > own
 connect own
-roomcast policy check --policy policy.toml --identity-claim user_id --token "$(cat exact)" > checked
+roomcast policy check --document policy.toml --identity-claim user_id --token "$(cat exact)" > checked
 grep -qx 42 checked
 
 SSL_CERT_FILE=ca.crt restart local.toml
@@ -106,8 +106,8 @@ connect exact
 fails connect no-slash 2> rejected
 grep -q "remove the trailing slash" rejected
 
-restart provider.toml jwks.toml ca.toml
+local=ca.toml restart provider.toml jwks.toml
 connect public
 kill "$provider_pid"
-restart provider.toml jwks.toml ca.toml
+local=ca.toml restart provider.toml jwks.toml
 connect public

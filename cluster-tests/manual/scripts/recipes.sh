@@ -2,7 +2,7 @@
 
 ### notifications-set-up
 # With a short minimum, a test can show that the room rule is in effect.
-export ROOMCAST_RETENTION_MIN=1s
+sed -i '1i retention_min = "1s"' cluster.toml
 reader=$(openssl rand -hex 32)
 echo "reader read $reader" >> api-tokens
 
@@ -91,7 +91,8 @@ await_text "ada 10 20" bob.log
 
 ### follow
 # A low limit lets a test cause a gap.
-ROOMCAST_RETENTION_COUNT=20 roomcast dev --nodes 1 > dev.log 2>&1 &
+echo 'retention_count = 20' > low.toml
+roomcast dev --nodes 1 --document low.toml > dev.log 2>&1 &
 await_ready 3001 3000
 node server.mjs > server.log 2>&1 &
 eventually curl -sf 127.0.0.1:3010

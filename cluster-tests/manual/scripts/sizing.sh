@@ -2,8 +2,8 @@
 
 ### production-node
 openssl rand -hex 32 > jwt-secret
-roomcast serve --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 \
-  --jwt-secret-file jwt-secret --jwt-audience rooms --policy-file policy.toml 2> node.log &
+printf 'jwt_secret_file = "jwt-secret"\njwt_audience = "rooms"\n' | cat - policy.toml > cluster.toml
+roomcast serve --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 --document cluster.toml --create 2> node.log &
 await_ready 3000
 
 ### json-report
