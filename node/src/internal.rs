@@ -15,5 +15,5 @@ pub use crate::api::http::NodeReport;
 /// For the simulation and for clusters within one process, which apply documents.
 pub use crate::{
     config::document::Bundle,
-    document::{Applied, ApplyError, DocumentStatus, Operator, PendingLimit, Preview},
+    document::{DocumentError, DocumentStatus, InEffect, Operator, PendingLimit, Preview},
 };

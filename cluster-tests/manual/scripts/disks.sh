@@ -27,7 +27,7 @@ for user in $(seq 1001); do
   printf 'next\nfail\nurl=127.0.0.1:4001/v1/revoke\nheader="authorization: Bearer %s"\n' "$practice_token"
   printf 'header="content-type: application/json"\ndata={"identity":"user-%s"}\n' "$user"
 done | tail -n +2 | curl --silent --parallel --parallel-max 8 --config - > /dev/null
-rejected env -u ROOMCAST_API_TOKEN_FILE roomcast revocations --api 127.0.0.1:4001
+rejected env -u ROOMCAST_CONFIG roomcast revocations --api 127.0.0.1:4001
 original=$(practice_api 1 status | jq .cluster_id)
 
 ### interrupted-restore

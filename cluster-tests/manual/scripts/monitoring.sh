@@ -2,7 +2,7 @@
 
 ### two-clusters
 # The practice cluster cannot be created twice, so this part takes only its shell functions.
-source <(grep -E '^(start|stop|ready|apply)\(\)' "$REPOSITORY/docs/guides/cluster.md")
+source <(grep -E '^(start|stop|ready)\(\)' "$REPOSITORY/docs/guides/cluster.md")
 status_matches() { curl -sf "127.0.0.1:400$1/v1/status" | jq -e "$2"; }
 three_voters='[.nodes[] | select(.votes and .up)] | length == 3'
 for n in 1 2 3; do
@@ -19,12 +19,12 @@ END
   start $n
 done
 touch cluster.toml
-apply --create
+roomcast apply --config node1.toml --create
 for n in 1 2 3; do ready $n; eventually status_matches $n "$three_voters"; done
 older=$(status_matches 1 .cluster_id)
 for n in 1 2 3; do stop $n; done
 rm -r data1
-start 1; apply --create
+start 1; roomcast apply --config node1.toml --create
 start 2; start 3
 eventually test -e data1/superseded.json
 ready 2; ready 3

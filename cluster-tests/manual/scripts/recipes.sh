@@ -228,7 +228,8 @@ node races.mjs lost
 
 ### outbox-set-up
 # A low limit lets a test evict a key.
-ROOMCAST_KEYS_MAX=20 roomcast dev --nodes 1 > dev.log 2>&1 &
+echo 'keys_max = 20' > low.toml
+roomcast dev --nodes 1 --document low.toml > dev.log 2>&1 &
 await_ready 3001
 
 ### outbox

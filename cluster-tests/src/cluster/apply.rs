@@ -73,12 +73,6 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::apply`].
     pub async fn apply_again(&self) -> io::Result<()> {
-        // A single development node applies an empty document, which would be a competing write.
-        if let (false, Some(&only), 1) =
-            (self.is_production, self.members.first(), self.members.len())
-        {
-            self.wait_ready(only).await?;
-        }
         self.apply(&self.document).await.map(drop)
     }
 

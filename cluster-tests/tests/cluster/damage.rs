@@ -219,7 +219,12 @@ async fn a_damaged_log_end_raises_an_alert_unless_trusted_disks_repair_it() {
     }
 
     erase_log_ends(&mut cluster, &[0, 1, 2], 2).await;
-    cluster.kill_and_restart_all(Duration::ZERO).await.unwrap();
+    for node in &mut cluster.nodes {
+        node.restart().unwrap();
+    }
+    // The lost writes may have withdrawn a token, so the cluster has discarded its document.
+    crate::document::wait_unready(&cluster, 0, "has no document, so").await;
+    cluster.apply_again().await.unwrap();
     eventually(LIMIT, POLL, || async {
         let status = command(&cluster, 0, &["status"]).await.unwrap().text;
         ensure(status.contains("may have lost the last writes"), status)

@@ -82,7 +82,7 @@ fn check_own_document(config: &ServeConfig) -> Result<(), ConfigErrors> {
             Err(ConfigErrors(vec![ConfigError {
                 key: "document".to_owned(),
                 origin: None,
-                wrong: "is missing, so this node would admit nobody".to_owned(),
+                wrong: "is missing, so this node would admit no client".to_owned(),
                 right: "--document cluster.toml, or a secret for `roomcast apply`".to_owned(),
             }]))
         }

@@ -16,6 +16,8 @@ use super::sources::Sources;
 const FILE_NAME: &str = "node.toml";
 /// Where `roomcast install` puts that file.
 const INSTALLED: &str = "/etc/roomcast/node.toml";
+/// For a command, this is `--token-file`, and not the key that has moved to the document.
+const TOKEN_VARIABLE: &str = "ROOMCAST_API_TOKEN_FILE";
 
 /// How a command reaches a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +57,8 @@ impl OperatorSettings {
         // A file that exists but cannot be read must cause an error.
         let found = usual.into_iter().find(|it| it.try_exists().unwrap_or(true));
         let lookup = |name: &str| {
-            let given = std::env::var_os(name).filter(|text| !text.is_empty());
+            let given = std::env::var_os(name).filter(|_| name != TOKEN_VARIABLE);
+            let given = given.filter(|text| !text.is_empty());
             let default = found.clone().filter(|_| name == FILE_KEY.variable());
             given.or(default.map(OsString::from))
         };

@@ -237,7 +237,8 @@ impl DocumentLoader for Documents {
         match &opened {
             Ok(_) => tracing::info!(version, "loaded the cluster's document"),
             Err(problem) => {
-                self.switch(None).expect("a node can always admit no client");
+                self.switch(None)
+                    .expect("a node can always admit no client");
                 // The log's later entries, or the node's own document, usually end this.
                 if !self.has_own_secret {
                     tracing::warn!(version, problem, "no document is in effect");

@@ -9,14 +9,14 @@ use crate::config::Bundle;
 /// The one path of these requests. Only the peer port serves it.
 pub(super) const PATH: &str = "/peer/document";
 
-/// The response is a `Result` with an [`ApplyError`], and with the type that each variant names.
+/// The response is a `Result` with an [`DocumentError`], and with the type that each variant names.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
     /// [`Current`], from a member that has its lease.
     Current(Caller),
     /// [`Preview`].
     Preview(Caller, Bundle),
-    /// [`Applied`].
+    /// [`InEffect`].
     Commit {
         caller: Caller,
         bundle: Bundle,
@@ -63,6 +63,8 @@ pub(super) struct Settled {
 pub struct Preview {
     /// The version that it would replace.
     pub version: u64,
+    /// Whether the responding node has any document in effect.
+    pub has_document: bool,
     /// Whether the cluster has this document already.
     pub is_unchanged: bool,
     /// A line for each difference.
@@ -77,7 +79,7 @@ pub struct Preview {
 
 /// A document that is in effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
+pub struct InEffect {
     /// Its version.
     pub version: u64,
     /// The members that have confirmed it. The others have no lease.
@@ -90,7 +92,7 @@ pub struct Applied {
 
 /// Why a document is not known to be in effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum ApplyError {
+pub enum DocumentError {
     /// Nothing was changed.
     #[error("{0}")]
     Invalid(String),

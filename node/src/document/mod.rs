@@ -29,7 +29,7 @@ mod watcher;
 pub use documents::DocumentStatus;
 pub(crate) use documents::Documents;
 pub use limits::PendingLimit;
-pub use messages::{Applied, ApplyError, Preview};
+pub use messages::{DocumentError, InEffect, Preview};
 pub use operator::Operator;
 pub(crate) use service::{Enforcer, Responder, Service};
 pub(crate) use watcher::Watcher;

@@ -9,7 +9,7 @@ use roomcast_raft::peers::OperatorLink;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
-use super::messages::{Applied, ApplyError, Caller, Current, PATH, Preview, Request};
+use super::messages::{Caller, Current, DocumentError, InEffect, PATH, Preview, Request};
 use crate::config::Bundle;
 
 /// How long a node may take for a request that waits for nothing.
@@ -53,20 +53,20 @@ impl Operator {
     ///
     /// # Errors
     /// If a seed does not respond.
-    pub async fn create(&self) -> Result<(), ApplyError> {
+    pub async fn create(&self) -> Result<(), DocumentError> {
         let calls = self.links.iter().map(|it| it.allow_creation(QUICK_TIMEOUT));
         let reasons = Vec::from_iter(join_all(calls).await.into_iter().filter_map(Result::err));
         match reasons.is_empty() {
             true => Ok(()),
-            false => Err(ApplyError::Unavailable(reasons.join("; "))),
+            false => Err(DocumentError::Unavailable(reasons.join("; "))),
         }
     }
 
     /// Validates a document, and returns what it would change.
     ///
     /// # Errors
-    /// See [`ApplyError`]. Nothing was changed.
-    pub async fn preview(&self, bundle: &Bundle) -> Result<Preview, ApplyError> {
+    /// See [`DocumentError`]. Nothing was changed.
+    pub async fn preview(&self, bundle: &Bundle) -> Result<Preview, DocumentError> {
         let (link, _) = self.find_member().await?;
         let request = Request::Preview(self.caller.clone(), bundle.clone());
         call(link, &request, SLOW_TIMEOUT).await
@@ -76,13 +76,13 @@ impl Operator {
     /// it is in effect everywhere. `confirms` puts lowered limits into effect too.
     ///
     /// # Errors
-    /// See [`ApplyError`].
+    /// See [`DocumentError`].
     pub async fn commit(
         &self,
         bundle: &Bundle,
         replaces: u64,
         confirms: bool,
-    ) -> Result<Applied, ApplyError> {
+    ) -> Result<InEffect, DocumentError> {
         let (link, _) = self.find_member().await?;
         let request = Request::Commit {
             caller: self.caller.clone(),
@@ -96,14 +96,14 @@ impl Operator {
     /// Replaces whatever document the cluster has, and retries `within` this time.
     ///
     /// # Errors
-    /// See [`ApplyError`].
+    /// See [`DocumentError`].
     pub async fn apply(
         &self,
         bundle: &Bundle,
         creates: bool,
         confirms: bool,
         within: Duration,
-    ) -> Result<Applied, ApplyError> {
+    ) -> Result<InEffect, DocumentError> {
         let deadline = Instant::now() + within;
         loop {
             let outcome = match self.current(creates).await {
@@ -111,7 +111,7 @@ impl Operator {
                 Err(error) => Err(error),
             };
             match outcome {
-                Err(ApplyError::Unavailable(_) | ApplyError::Conflict(_))
+                Err(DocumentError::Unavailable(_) | DocumentError::Conflict(_))
                     if Instant::now() < deadline => {}
                 outcome => return outcome,
             }
@@ -124,8 +124,8 @@ impl Operator {
         &self,
         creates: bool,
         deadline: Instant,
-        mut waits: impl FnMut(&ApplyError),
-    ) -> Result<(), ApplyError> {
+        mut waits: impl FnMut(&DocumentError),
+    ) -> Result<(), DocumentError> {
         loop {
             match self.current(creates).await {
                 Err(error) if Instant::now() < deadline => waits(&error),
@@ -136,7 +136,7 @@ impl Operator {
     }
 
     /// Returns the cluster's document. Without a cluster, `creates` allows one.
-    pub(super) async fn current(&self, creates: bool) -> Result<Current, ApplyError> {
+    pub(super) async fn current(&self, creates: bool) -> Result<Current, DocumentError> {
         let found = self.find_member().await.map(|(_, current)| current);
         if found.is_err() && creates {
             // The first error already names each seed that does not respond.
@@ -146,7 +146,7 @@ impl Operator {
     }
 
     /// Returns a member that has its lease. A frozen one must not hold up a long request.
-    async fn find_member(&self) -> Result<(&OperatorLink, Current), ApplyError> {
+    async fn find_member(&self) -> Result<(&OperatorLink, Current), DocumentError> {
         let request = Request::Current(self.caller.clone());
         let preferred = &self.links[self.preferred.load(Ordering::Relaxed)];
         if let Ok(current) = call(preferred, &request, QUICK_TIMEOUT).await {
@@ -166,7 +166,7 @@ impl Operator {
                 Err(error) => reasons.push_str(&format!("\n  {error}")),
             }
         }
-        Err(ApplyError::Unavailable(reasons))
+        Err(DocumentError::Unavailable(reasons))
     }
 }
 
@@ -174,13 +174,13 @@ async fn call<T: DeserializeOwned>(
     link: &OperatorLink,
     request: &Request,
     within: Duration,
-) -> Result<T, ApplyError> {
+) -> Result<T, DocumentError> {
     let body = serde_json::to_vec(request).expect("a request is JSON");
     let response = link.ask(PATH, body.into(), within).await;
-    let response = response.map_err(ApplyError::Unavailable)?;
-    let located = |reason| ApplyError::Unavailable(format!("{}: {reason}", link.address()));
+    let response = response.map_err(DocumentError::Unavailable)?;
+    let located = |reason| DocumentError::Unavailable(format!("{}: {reason}", link.address()));
     match serde_json::from_slice(&response) {
-        Ok(Err(ApplyError::Unavailable(reason))) => Err(located(reason)),
+        Ok(Err(DocumentError::Unavailable(reason))) => Err(located(reason)),
         Ok(outcome) => outcome,
         Err(error) => Err(located(format!("the response is invalid: {error}"))),
     }

@@ -10,7 +10,7 @@ use roomcast_types::ids::NodeId;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::messages::{ApplyError, PATH, Request, Settled};
+use super::messages::{DocumentError, PATH, Request, Settled};
 use super::service::Service;
 use crate::config::{Bundle, Losses};
 
@@ -55,7 +55,7 @@ pub(super) async fn await_effect(
     service: &Service,
     version: u64,
     lease: Duration,
-) -> Result<(usize, usize), ApplyError> {
+) -> Result<(usize, usize), DocumentError> {
     let (cluster, began) = (&service.cluster, Instant::now());
     let (log, deadline) = (cluster.document(), began + lease + SLACK);
     let members = BTreeSet::from_iter(cluster.consensus().members().iter().map(|it| it.id));
@@ -93,7 +93,7 @@ pub(super) async fn await_effect(
     let lagging = spread.map_err(|_| "a group has not received the settings".to_owned());
     let failures = Vec::from_iter(failures.chain(lagging.err()));
     if !failures.is_empty() {
-        return Err(ApplyError::Unconfirmed {
+        return Err(DocumentError::Unconfirmed {
             version,
             nodes: failures,
         });
@@ -121,7 +121,7 @@ async fn ask<T: DeserializeOwned>(
     let (path, body) = (PATH.to_owned(), Some(body.into()));
     let response = request_node(cluster.consensus(), node, path, body, within).await;
     let response = response.map_err(|error| error.to_string())?;
-    let outcome: Result<T, ApplyError> =
+    let outcome: Result<T, DocumentError> =
         serde_json::from_slice(&response.body).map_err(|error| error.to_string())?;
     outcome.map_err(|error| error.to_string())
 }

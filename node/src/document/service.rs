@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::documents::{Documents, Loaded};
 use super::limits::{self, PendingLimit};
-use super::messages::{Applied, ApplyError, Caller, Current, PATH, Preview, Request, Settled};
+use super::messages::{Caller, Current, DocumentError, InEffect, PATH, Preview, Request, Settled};
 use super::propagation::{self, SETTLED_WAIT};
 use crate::config::{Bundle, Document, Losses};
 
@@ -86,7 +86,7 @@ impl Service {
     }
 
     async fn respond(&self, body: &[u8]) -> Vec<u8> {
-        fn encode(outcome: Result<impl Serialize, ApplyError>) -> Vec<u8> {
+        fn encode(outcome: Result<impl Serialize, DocumentError>) -> Vec<u8> {
             serde_json::to_vec(&outcome).expect("a response is JSON")
         }
         match serde_json::from_slice(body) {
@@ -102,18 +102,18 @@ impl Service {
             Ok(Request::Settled(version)) => encode(Ok(self.settled(version).await)),
             Err(_) => {
                 let reason = "this node does not know the request; it may be of an older release";
-                encode(Err::<(), _>(ApplyError::Unavailable(reason.to_owned())))
+                encode(Err::<(), _>(DocumentError::Unavailable(reason.to_owned())))
             }
         }
     }
 
-    fn current(&self, caller: &Caller) -> Result<Current, ApplyError> {
+    fn current(&self, caller: &Caller) -> Result<Current, DocumentError> {
         if self.cluster.consensus().is_gateway() {
-            return Err(ApplyError::Unavailable("it is a gateway".to_owned()));
+            return Err(DocumentError::Unavailable("it is a gateway".to_owned()));
         }
         if !self.cluster.groups()[0].holds_lease() {
             let reason = self.cluster.serves().err().unwrap_or_default();
-            return Err(ApplyError::Unavailable(reason));
+            return Err(DocumentError::Unavailable(reason));
         }
         let Loaded { stored, opened } = self.documents.loaded.borrow().clone();
         let (opened, index) = (opened.ok(), self.secret_index(caller));
@@ -130,19 +130,19 @@ impl Service {
         index.unwrap_or_default()
     }
 
-    async fn validate(&self, bundle: Bundle) -> Result<Document, ApplyError> {
-        (self.documents.check_mode(&bundle)).map_err(ApplyError::Invalid)?;
+    async fn validate(&self, bundle: Bundle) -> Result<Document, DocumentError> {
+        (self.documents.check_mode(&bundle)).map_err(DocumentError::Invalid)?;
         let enforcer = Arc::clone(&self.enforcer);
         let checked = edge::spawn_blocking(move || {
             let document = bundle.check_size().and_then(|()| Document::check(&bundle));
             let document = document.map_err(|errors| errors.to_string())?;
             enforcer.check(&document).map(|()| document)
         });
-        let stopping = |_| ApplyError::Unavailable("this node is stopping".to_owned());
-        (checked.await.map_err(stopping)?).map_err(ApplyError::Invalid)
+        let stopping = |_| DocumentError::Unavailable("this node is stopping".to_owned());
+        (checked.await.map_err(stopping)?).map_err(DocumentError::Invalid)
     }
 
-    pub(super) async fn losses(&self, bundle: Bundle) -> Result<Losses, ApplyError> {
+    pub(super) async fn losses(&self, bundle: Bundle) -> Result<Losses, DocumentError> {
         let document = self.validate(bundle).await?;
         Ok(self.enforcer.preview(&document).await)
     }
@@ -158,20 +158,23 @@ impl Service {
         caller: &Caller,
         bundle: &Bundle,
         confirms: bool,
-    ) -> Result<Plan, ApplyError> {
+    ) -> Result<Plan, DocumentError> {
         let document = self.validate(bundle.clone()).await?;
         let log = self.cluster.document();
-        log.catch_up().await.map_err(ApplyError::Unavailable)?;
+        log.catch_up().await.map_err(DocumentError::Unavailable)?;
         let before = self.documents.loaded.borrow().clone();
         let (stored, present) = log.current();
         if stored.id != before.stored.id {
-            return Err(ApplyError::Conflict(stored.version));
+            return Err(DocumentError::Conflict(stored.version));
         }
         let opened = before.opened.as_ref().ok();
         // A single development node applies the empty document automatically.
         let empty = Bundle::new(true, "", Default::default()).digest();
         let is_initial = (stored.version == 0 || opened.is_some_and(|it| it.digest == empty))
-            && log.has_no_events().await.map_err(ApplyError::Unavailable)?;
+            && log
+                .has_no_events()
+                .await
+                .map_err(DocumentError::Unavailable)?;
         let wanted = self.documents.settings_of(&document, &present);
         let (settings, pending) = match confirms || is_initial || is_planted("lower-limit-not-held")
         {
@@ -195,7 +198,7 @@ impl Service {
         })
     }
 
-    async fn preview(&self, caller: &Caller, bundle: Bundle) -> Result<Preview, ApplyError> {
+    async fn preview(&self, caller: &Caller, bundle: Bundle) -> Result<Preview, DocumentError> {
         let plan = self.plan(caller, &bundle, false).await?;
         let mut changes = limits::changes(&plan.present, &plan.settings);
         let removals = self.removals(&plan.present, &plan.settings).await?;
@@ -220,6 +223,7 @@ impl Service {
         };
         Ok(Preview {
             version: plan.before.stored.version,
+            has_document: plan.before.opened.is_ok(),
             is_unchanged: plan.is_unchanged,
             changes,
             losses,
@@ -229,13 +233,17 @@ impl Service {
     }
 
     /// Scans the events only if the settings differ.
-    async fn removals(&self, present: &Settings, new: &Settings) -> Result<Removals, ApplyError> {
+    async fn removals(
+        &self,
+        present: &Settings,
+        new: &Settings,
+    ) -> Result<Removals, DocumentError> {
         let mut total = Removals::default();
         if limits::changes(present, new).is_empty() {
             return Ok(total);
         }
         let groups = self.cluster.preview_settings(new.clone()).await;
-        for group in groups.map_err(ApplyError::Unavailable)? {
+        for group in groups.map_err(DocumentError::Unavailable)? {
             total.expired += group.expired;
             total.evicted += group.evicted;
             total.restored += group.restored;
@@ -250,14 +258,14 @@ impl Service {
         bundle: Bundle,
         replaces: u64,
         confirms: bool,
-    ) -> Result<Applied, ApplyError> {
+    ) -> Result<InEffect, DocumentError> {
         let plan = self.plan(caller, &bundle, confirms).await?;
         let (log, mut version) = (self.cluster.document(), plan.before.stored.version);
         let lease = Duration::from_millis(plan.present.lease_ms.max(plan.settings.lease_ms));
         // A repeated request finds its own document, and only waits for it.
         if !plan.is_unchanged {
             if version != replaces && !is_planted("apply-ignores-version") {
-                return Err(ApplyError::Conflict(version));
+                return Err(DocumentError::Conflict(version));
             }
             let (entropy, secret) = (self.cluster.entropy(), &self.documents.secret);
             let sealed = secret.seal(bundle.encode(), plan.secret_index, entropy.bits128());
@@ -269,12 +277,12 @@ impl Service {
                 is_initial: plan.is_initial,
             };
             version = log.commit(new).await.map_err(|error| match error {
-                CommitError::Conflict(version) => ApplyError::Conflict(version),
-                CommitError::UnknownOutcome(reason) => ApplyError::Unavailable(reason),
+                CommitError::Conflict(version) => DocumentError::Conflict(version),
+                CommitError::UnknownOutcome(reason) => DocumentError::Unavailable(reason),
             })?;
         }
         let (members, gateways) = propagation::await_effect(self, version, lease).await?;
-        Ok(Applied {
+        Ok(InEffect {
             version,
             members,
             gateways,

@@ -10,7 +10,7 @@ use roomcast_platform::edge;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::messages::ApplyError;
+use super::messages::DocumentError;
 use super::operator::{Operator, RETRY_PAUSE};
 use crate::config::{Bundle, Document, DocumentSource, Mode};
 
@@ -64,7 +64,7 @@ impl Watcher {
     pub(crate) async fn run(mut self) {
         loop {
             let outcome = self.step().await;
-            let is_waiting = matches!(outcome, Err(ApplyError::Unavailable(_)));
+            let is_waiting = matches!(outcome, Err(DocumentError::Unavailable(_)));
             let state = outcome.map_err(|error| error.to_string());
             if *self.state.borrow() != state {
                 match &state {
@@ -78,7 +78,7 @@ impl Watcher {
         }
     }
 
-    async fn step(&mut self) -> Result<u64, ApplyError> {
+    async fn step(&mut self) -> Result<u64, DocumentError> {
         let bundle = self.read().await?;
         let current = self.operator.current(self.creates).await?;
         self.creates = false;
@@ -90,7 +90,7 @@ impl Watcher {
                 }
             }
             (Some(theirs), Some(_)) if !self.own.contains(theirs) => {
-                return Err(ApplyError::Invalid(format!(
+                return Err(DocumentError::Invalid(format!(
                     "another writer has applied version {}; restart this one to replace it",
                     current.version
                 )));
@@ -114,7 +114,7 @@ impl Watcher {
     }
 
     /// A document that is new is validated here, so that its errors name the file.
-    async fn read(&self) -> Result<Bundle, ApplyError> {
+    async fn read(&self) -> Result<Bundle, DocumentError> {
         let (source, mode, known) = (self.source.clone(), self.mode, self.own.clone());
         let read = edge::spawn_blocking(move || {
             let bundle = source.read(mode)?;
@@ -123,7 +123,7 @@ impl Watcher {
                 false => Document::check(&bundle).map(|_| bundle),
             }
         });
-        let stopping = |_| ApplyError::Unavailable("the process is stopping".to_owned());
-        (read.await.map_err(stopping)?).map_err(|errors| ApplyError::Invalid(errors.to_string()))
+        let stopping = |_| DocumentError::Unavailable("the process is stopping".to_owned());
+        (read.await.map_err(stopping)?).map_err(|errors| DocumentError::Invalid(errors.to_string()))
     }
 }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use roomcast::internal::{Applied, ApplyError};
+use roomcast::internal::{DocumentError, InEffect};
 use tokio::time::sleep;
 
 use super::contents::Contents;
@@ -54,7 +54,7 @@ pub(crate) async fn change_settings(run: &Run, step: &Step) -> Option<()> {
     Some(())
 }
 
-pub(super) fn check_pending(applied: &Applied, key: &str) {
+pub(super) fn check_pending(applied: &InEffect, key: &str) {
     let mut pending = applied.pending.iter();
     match pending.any(|it| it.key.replace('-', "_") == key) {
         true => reached("lower limit held"),
@@ -63,7 +63,7 @@ pub(super) fn check_pending(applied: &Applied, key: &str) {
 }
 
 /// Repeats the preview and the commit, each time at another member, until they succeed.
-pub(super) async fn apply(run: &Run, who: Who, contents: Contents, confirms: bool) -> Applied {
+pub(super) async fn apply(run: &Run, who: Who, contents: Contents, confirms: bool) -> InEffect {
     note(format!("the operator applies {contents:?}"));
     let mut who = Some(who);
     let attempt = async || {
@@ -92,7 +92,7 @@ struct Request<'a> {
 }
 
 impl Request<'_> {
-    async fn preview_and_commit(self) -> Result<Applied, ApplyError> {
+    async fn preview_and_commit(self) -> Result<InEffect, DocumentError> {
         let bundle = self.contents.bundle(self.run.cluster.setup);
         let preview = connect([self.node]).preview(&bundle).await?;
         // Another writer can commit while this one reads the preview.
@@ -119,7 +119,7 @@ impl Request<'_> {
         self.commit(replaces).await.ok();
     }
 
-    async fn commit(self, replaces: u64) -> Result<Applied, ApplyError> {
+    async fn commit(self, replaces: u64) -> Result<InEffect, DocumentError> {
         let (run, contents, name) = (self.run, self.contents, &self.node.name);
         let (history, bundle) = (&run.documents.history, contents.bundle(run.cluster.setup));
         let number = (history.borrow_mut()).begin(contents, replaces, self.confirms);
@@ -136,16 +136,18 @@ impl Request<'_> {
                 history.borrow_mut().has_no_effect(number);
                 self.is_in_effect(applied).await;
             }
-            Err(ApplyError::Unconfirmed { version, .. }) => {
+            Err(DocumentError::Unconfirmed { version, .. }) => {
                 reached("document committed, but not confirmed");
                 self.has_version(*version);
             }
-            Err(ApplyError::Conflict(_)) => {
+            Err(DocumentError::Conflict(_)) => {
                 reached("commit of a document rejected as outdated");
                 history.borrow_mut().has_no_effect(number);
             }
-            Err(ApplyError::Invalid(error)) => fail(APPLIES, format!("{name} says: {error}")),
-            Err(ApplyError::Unavailable(_)) => reached("commit of a document without an outcome"),
+            Err(DocumentError::Invalid(error)) => fail(APPLIES, format!("{name} says: {error}")),
+            Err(DocumentError::Unavailable(_)) => {
+                reached("commit of a document without an outcome")
+            }
         }
         outcome
     }
@@ -160,7 +162,7 @@ impl Request<'_> {
     }
 
     /// From now on, no node may decide by an earlier version.
-    async fn is_in_effect(self, applied: &Applied) {
+    async fn is_in_effect(self, applied: &InEffect) {
         let confirmed = applied.members + applied.gateways;
         if confirmed < self.run.cluster.nodes().len() {
             reached("document in effect without a node");

@@ -77,7 +77,7 @@ async fn a_single_node_applies_its_file_and_needs_create_for_an_empty_disk() {
     cluster.restart(0).await.unwrap();
     fill_lobby(&cluster, 0, 1).await;
     with_keys(&cluster, &[NEW_KEY]).write(&folder).unwrap();
-    wait_version(&cluster, 2).await;
+    wait_value(&cluster, &[0], ("roomcast_document_version", &[]), 2.0).await;
 
     cluster.nodes[0].kill9().unwrap();
     cluster.nodes[0].args_mut().pop();

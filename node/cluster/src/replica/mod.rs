@@ -325,7 +325,7 @@ impl Replica {
     fn copy_header(&self, state: &LocalState) {
         let header = HeaderCopy::of(state);
         let mut current = self.header.write();
-        // Nobody had rights before the initial document, so nobody can keep them too long.
+        // No client had rights before the initial document, so none can keep them too long.
         let has_replaced_one = current.document.version > 0 && !header.document.is_initial;
         if has_replaced_one && header.settings.lease_ms < current.settings.lease_ms {
             let former = Duration::from_millis(current.settings.lease_ms);

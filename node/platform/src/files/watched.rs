@@ -1,4 +1,4 @@
-//! Reloads files that may change while the node runs: tokens, keys, certificates and policies.
+//! Reloads files that may change while the node runs: the ports' certificates and their keys.
 //!
 //! A changed file is reloaded within seconds. An invalid file is rejected entirely, and the
 //! previous value stays in effect.
@@ -131,12 +131,6 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 changed(&value);
             }
         }
-    }
-
-    /// Reloads the files without waiting for the next poll. Returns whether they are valid.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn reload_now(&self) -> bool {
-        self.install((self.shared.read)()).is_some()
     }
 
     /// Installs a reloaded value, or logs why it was rejected.

@@ -486,7 +486,7 @@ metrics_table! {
     Gauge document_bytes() "roomcast_document_bytes"
         "Size of the stored document with its files. The limit is 4 MiB";
     Gauge document_loaded() "roomcast_document_loaded"
-        "1 while this node has a document in effect; without one, it admits nobody";
+        "1 while this node has a document in effect; without one, it admits no client";
     Gauge document_old_secret() "roomcast_document_old_secret"
         "1 while the document is encrypted with a secret that is not this node's first one";
     Gauge limits_pending() "roomcast_limits_pending"

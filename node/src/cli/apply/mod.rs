@@ -16,8 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use super::settings::{self, SettingFlags};
 use super::{Failure, block_on, print};
-use crate::config::{Bundle, ConfigError, ConfigErrors, Document, OperatorSettings, parse};
-use crate::document::{Applied, ApplyError, Operator, Preview};
+use crate::config::{Bundle, ConfigError, ConfigErrors, Document, Mode, OperatorSettings, parse};
+use crate::document::{DocumentError, InEffect, Operator, Preview};
 
 /// The exit code when a lowered limit waits for its confirmation.
 const EXIT_PENDING: u8 = 3;
@@ -84,7 +84,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     block_on(async {
         match apply(args, &operator(&node)?, &bundle).await {
-            Err(error) if matches!(error.downcast_ref(), Some(ApplyError::Invalid(_))) => {
+            Err(error) if matches!(error.downcast_ref(), Some(DocumentError::Invalid(_))) => {
                 eprintln!("roomcast: {}", printable::lines(&error.to_string()));
                 Ok(ExitCode::from(super::EXIT_INVALID))
             }
@@ -127,8 +127,9 @@ async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<Exit
         match retry(Instant::now() + args.timeout, commit).await {
             Ok(applied) => return report(&applied),
             // A single development node has applied the empty document at the same time.
-            Err(ApplyError::Conflict(1)) if preview.version == 0 && args.yes => {}
-            Err(ApplyError::Unavailable(reason)) => {
+            Err(DocumentError::Conflict(_))
+                if !preview.has_document && bundle.mode() == Mode::Development => {}
+            Err(DocumentError::Unavailable(reason)) => {
                 let advice = "the outcome is unknown; repeat the command, which is safe";
                 return Err(format!("{advice}: {reason}").into());
             }
@@ -139,7 +140,7 @@ async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<Exit
 
 async fn await_cluster(args: &Args, operator: &Operator, deadline: Instant) -> Result<(), Failure> {
     let (began, mut shown) = (Instant::now(), String::new());
-    let waits = |error: &ApplyError| {
+    let waits = |error: &DocumentError| {
         if began.elapsed() > SILENT_FOR && shown != error.to_string() {
             shown = error.to_string();
             eprintln!("waiting: {}", printable::lines(&shown));
@@ -156,11 +157,11 @@ async fn await_cluster(args: &Args, operator: &Operator, deadline: Instant) -> R
 /// Repeats a request while the cluster is unavailable. A repeated commit changes nothing more.
 async fn retry<T>(
     deadline: Instant,
-    request: impl AsyncFn() -> Result<T, ApplyError>,
-) -> Result<T, ApplyError> {
+    request: impl AsyncFn() -> Result<T, DocumentError>,
+) -> Result<T, DocumentError> {
     loop {
         match request().await {
-            Err(ApplyError::Unavailable(_)) if Instant::now() < deadline => {}
+            Err(DocumentError::Unavailable(_)) if Instant::now() < deadline => {}
             outcome => return outcome,
         }
         sleep(RETRY_PAUSE).await;
@@ -183,7 +184,9 @@ fn describe(preview: &Preview, confirms: bool) -> String {
     lines.extend(limits.map(|it| format!("{}: {} -> {}{when}", it.key, it.value, it.wanted)));
     if !preview.pending.is_empty() {
         let count = preview.evicted;
-        lines.push(format!("events that these limits evict permanently: {count}"));
+        lines.push(format!(
+            "events that these limits evict permanently: {count}"
+        ));
     }
     for line in lines {
         text.push_str(&format!("\n  {}", printable::line(&line)));
@@ -201,7 +204,7 @@ fn ask(question: &str) -> io::Result<bool> {
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 
-fn report(applied: &Applied) -> Result<ExitCode, Failure> {
+fn report(applied: &InEffect) -> Result<ExitCode, Failure> {
     let count = |count: usize, noun: &str| match count {
         1 => format!("1 {noun}"),
         _ => format!("{count} {noun}s"),

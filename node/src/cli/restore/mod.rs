@@ -190,7 +190,7 @@ pub(super) fn describe_cluster(restored: &Restored, new_cluster: &NewCluster) ->
         output.push_str(&backup::describe_undone(&restored.header));
     }
     output.push_str(
-        "\nthe new cluster has no document and admits nobody: after its nodes have started, run \
+        "\nthe new cluster has no document and admits no client: after its nodes have started, run \
          `roomcast apply`",
     );
     if new_cluster.is_split {

@@ -1,5 +1,5 @@
-//! The replicated settings: everything that apply depends on besides the log entries. They arrive with
-//! each version of the document (docs/internals/design.md, "The document").
+//! The replicated settings: everything that apply depends on besides the log entries. They arrive
+//! with each version of the document (docs/internals/design.md, "The document").
 //!
 //! - `overrides`, `room_rules`: the retention of some namespaces, and of some rooms.
 //! - `policy`: the retention of one namespace, and whether a change shortens it.
