@@ -172,7 +172,9 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
 
   function advance(offset: string, changed?: string[]): void {
     if (!progress.oldest || isAfter(progress.oldest, offset)) progress.oldest = offset;
-    progress.advance(rooms, offset, changed);
+    // The replay can omit the events of a removed room, so another room's event says nothing about that room's position.
+    const omitted = changed && connection.session?.removed?.filter((room) => !changed.includes(room));
+    progress.advance(omitted?.length ? rooms.filter((room) => !omitted.includes(room)) : rooms, offset, changed);
   }
 
   function caughtUp(through: string): void {

@@ -31,7 +31,7 @@ export interface Session {
   identity_hash?: string;
   version?: string;
   rooms?: string[];
-  /** The replay has the events of these rooms, and then the notice of the removal. */
+  /** The replay has the events of these rooms, if the client may still join them, and then the notice of the removal. */
   removed?: string[];
   /** Present if the node has decided about the rooms named in the connect. Every later event of `rooms` will be received. */
   offset?: string;

@@ -150,6 +150,24 @@ concurrently("a client", () => {
     await becomes(() => [seen.log, codesOf(seen)], [[1, 2], ["removed"]]);
   });
 
+  it("skips no event of a room that it has lost in two ways while it was away", async (t) => {
+    const [team, open] = [unique("t"), unique()];
+    const [claims, room] = [{ teams: [team] }, `team:${team}`];
+    const ada = await user(t, { claims });
+    const seen = await follow(ada.client, [room, open]);
+    await ada.offline(async () => {
+      claims.teams = [];
+      await fill(room, [1]);
+      await fill(open, [2]);
+      await cluster.api("sockets-leave", { rooms: [room], leave: [room] });
+    });
+    await until(() => seen.errors.length);
+    claims.teams = [team];
+    seen.setRooms([room, open]);
+    await seen.ready;
+    assert.deepEqual(seen.log.filter((item) => item !== "gap").sort(), [1, 2]);
+  });
+
   it("adds a room token's permissions to those of the policy if needsRoomToken says so", async (t) => {
     const [room, other] = [unique("live:"), unique("live:")];
     const getToken = ({ room }) => cluster.token({ sub: ada.sub, ...grant(room) });
