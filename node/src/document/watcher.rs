@@ -83,19 +83,16 @@ impl Watcher {
         let current = self.operator.current(self.creates).await?;
         self.creates = false;
         let digest = bundle.digest();
-        match (&current.digest, self.confirmed) {
-            (Some(theirs), Some(version)) if *theirs == digest => {
-                if version == current.version && current.has_callers_secret {
-                    return Ok(version);
-                }
+        if let (Some(theirs), Some(version)) = (&current.digest, self.confirmed) {
+            if *theirs == digest && version == current.version && current.has_callers_secret {
+                return Ok(version);
             }
-            (Some(theirs), Some(_)) if !self.own.contains(theirs) => {
+            if *theirs != digest && !self.own.contains(theirs) {
                 return Err(DocumentError::Invalid(format!(
                     "another writer has applied version {}; restart this one to replace it",
                     current.version
                 )));
             }
-            _ => {}
         }
         if !self.own.contains(&digest) {
             self.own.truncate(ATTEMPTS_MAX);

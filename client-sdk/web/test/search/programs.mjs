@@ -67,7 +67,7 @@ const anyStep = weighted(
   [4, guard],
   [3, step("grant", { batch })],
   [3, step("withdraw", { batch, isAway: oneIn(3) })],
-  [3, step("blip", { batch, ms: pick(0, 300, 1500, 1500) })],
+  [3, step("blip", { rooms: pick([TEAM], [TEAM, 0]), batch, ms: pick(0, 300, 1500, 1500) })],
   [3, step("changeGrants", { batch })],
   [3, step("assign", { batch })],
   [5, step("remove", { rooms: pick([ORDER], [TEAM], [TEAM, ORDER], [TEAM, ORDER]), batch, isAway: oneIn(3) })],

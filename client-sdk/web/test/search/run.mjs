@@ -48,6 +48,10 @@ const STEPS = {
   withdraw: (run, tab, step) => amidEvents(run, tab, step, () => run.access.withdraw(tab.page)),
   /** A permission is missing for a moment, as after a mistake in the policy. */
   async blip(run, tab, step) {
+    // Only a running subscription can pause.
+    run.access.grant(tab.page);
+    tab.page.guarded.setRooms(step.rooms);
+    await sleep(700);
     await STEPS.withdraw(run, tab, step);
     await sleep(step.ms);
     await amidEvents(run, tab, step, () => permit(tab, () => run.access.grantAndRenew(tab.page)));

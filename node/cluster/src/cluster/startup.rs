@@ -111,11 +111,10 @@ impl Cluster {
         let address = outside.advertised.first().cloned();
         let consensus =
             Consensus::start(start.memory, config, outside, peer, &machine, handler).await?;
-        let created = created.into_inner();
+        let (created, node) = (created.into_inner(), consensus.node_id());
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
         let gateways = GatewayDirectory(replicas.clone());
         consensus.peers().set_directory(Arc::new(gateways));
-        let node = consensus.node_id();
         let requests = Arc::new(socket_requests(&consensus, start.entropy.bits64()));
         let server_events = Arc::new(ServerEvents::new(node, start.entropy.bits64()));
         let (expiries, expired) = Expiries::new();

@@ -55,7 +55,7 @@ enum Command {
     /// Verify a backup, and record it as the cluster's last good one
     Record {
         #[command(flatten)]
-        client: ApiClient,
+        client: Box<ApiClient>,
         /// The backup, or a directory of --keep for its newest backup
         #[arg(value_name = "FILE")]
         file: PathBuf,
