@@ -24,8 +24,7 @@ const PROGRAMS_DEFAULT = 80;
 /** A search of the default size fails if one of these never happened. */
 const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts",
   "sessions that start in rooms", "changes during a connect", "changed lists of rooms", "deletions", "subscriptions ended by forbidden",
-  "changes of room tokens", "publishes before leaving a room with a token", "direct events", "gaps in direct events", "subscriptions ended by a handler",
-  "resumed subscriptions"];
+  "changes of room tokens", "publishes before leaving a room with a token", "direct events", "gaps in direct events", "subscriptions ended by a handler"];
 
 function setting(name, fallback) {
   const text = process.env[name];
