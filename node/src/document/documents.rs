@@ -200,6 +200,10 @@ impl Documents {
         }
     }
 
+    pub(super) fn is_development(&self) -> bool {
+        self.mode == Mode::Development
+    }
+
     fn open(&self, stored: &StoredDocument) -> Result<Arc<Opened>, String> {
         if stored.sealed.is_empty() {
             return Err(NO_DOCUMENT.to_owned());

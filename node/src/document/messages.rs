@@ -48,6 +48,8 @@ pub(super) struct Current {
     pub(super) digest: Option<Vec<u8>>,
     /// Whether it is encrypted with the caller's secret.
     pub(super) has_callers_secret: bool,
+    /// The node's own mode. It rejects a document for the other one.
+    pub(super) is_development: bool,
 }
 
 /// The last version that a node's sessions and streams obey.

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::messages::{Caller, Current, DocumentError, InEffect, PATH, Preview, Request};
-use crate::config::Bundle;
+use crate::config::{Bundle, Mode};
 
 /// How long a node may take for a request that waits for nothing.
 const QUICK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -67,7 +67,7 @@ impl Operator {
     /// # Errors
     /// See [`DocumentError`]. Nothing was changed.
     pub async fn preview(&self, bundle: &Bundle) -> Result<Preview, DocumentError> {
-        let (link, _) = self.find_member().await?;
+        let (link, _) = self.find_member(Some(bundle.mode())).await?;
         let request = Request::Preview(self.caller.clone(), bundle.clone());
         call(link, &request, SLOW_TIMEOUT).await
     }
@@ -83,7 +83,7 @@ impl Operator {
         replaces: u64,
         confirms: bool,
     ) -> Result<InEffect, DocumentError> {
-        let (link, _) = self.find_member().await?;
+        let (link, _) = self.find_member(Some(bundle.mode())).await?;
         let request = Request::Commit {
             caller: self.caller.clone(),
             bundle: bundle.clone(),
@@ -137,7 +137,7 @@ impl Operator {
 
     /// Returns the cluster's document. Without a cluster, `creates` allows one.
     pub(super) async fn current(&self, creates: bool) -> Result<Current, DocumentError> {
-        let found = self.find_member().await.map(|(_, current)| current);
+        let found = self.find_member(None).await.map(|(_, current)| current);
         if found.is_err() && creates {
             // The first error already names each seed that does not respond.
             drop(self.create().await);
@@ -145,11 +145,19 @@ impl Operator {
         found
     }
 
-    /// Returns a member that has its lease. A frozen one must not hold up a long request.
-    async fn find_member(&self) -> Result<(&OperatorLink, Current), DocumentError> {
+    /// Returns a member that has its lease, because a frozen one must not hold up a long request.
+    /// A member in this `mode` comes first, because the modes differ while a rollout changes them.
+    async fn find_member(
+        &self,
+        mode: Option<Mode>,
+    ) -> Result<(&OperatorLink, Current), DocumentError> {
+        let has_other_mode = |it: &Current| {
+            mode.is_some_and(|mode| (mode == Mode::Development) != it.is_development)
+        };
         let request = Request::Current(self.caller.clone());
         let preferred = &self.links[self.preferred.load(Ordering::Relaxed)];
-        if let Ok(current) = call(preferred, &request, QUICK_TIMEOUT).await {
+        let current = call(preferred, &request, QUICK_TIMEOUT).await.ok();
+        if let Some(current) = current.filter(|it| !has_other_mode(it)) {
             return Ok((preferred, current));
         }
         let calls = self
@@ -157,16 +165,17 @@ impl Operator {
             .iter()
             .map(|it| call(it, &request, QUICK_TIMEOUT));
         let mut reasons = String::from("no member of the cluster is available");
+        let mut members = Vec::new();
         for (index, outcome) in join_all(calls).await.into_iter().enumerate() {
             match outcome {
-                Ok(current) => {
-                    self.preferred.store(index, Ordering::Relaxed);
-                    return Ok((&self.links[index], current));
-                }
+                Ok(current) => members.push((index, current)),
                 Err(error) => reasons.push_str(&format!("\n  {error}")),
             }
         }
-        Err(DocumentError::Unavailable(reasons))
+        let best = members.into_iter().min_by_key(|(_, it)| has_other_mode(it));
+        let (index, current) = best.ok_or(DocumentError::Unavailable(reasons))?;
+        self.preferred.store(index, Ordering::Relaxed);
+        Ok((&self.links[index], current))
     }
 }
 

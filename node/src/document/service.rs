@@ -121,6 +121,7 @@ impl Service {
             version: stored.version,
             has_callers_secret: opened.as_ref().is_some_and(|it| it.secret_index == index),
             digest: opened.map(|it| it.digest.clone()),
+            is_development: self.documents.is_development(),
         })
     }
 

@@ -139,7 +139,7 @@ pub(super) async fn catch_up(local: &LocalGroups) -> Result<(), String> {
 
 /// Sends a no-op through the Raft log, and waits until this node has applied it. Querying the
 /// leader would not be enough, because it may have been replaced without knowing it yet.
-pub(super) async fn pass_barrier(group: &Group) {
+pub(crate) async fn pass_barrier(group: &Group) {
     loop {
         let (reply, outcome) = oneshot::channel();
         let completion = Completion::Call(Box::new(move |outcome, _| {

@@ -172,9 +172,9 @@ fn an_unsupported_command_fails_and_leaves_the_state_unchanged() {
     ));
     assert!(matches!(refuse(b""), ApplyError::UnknownVersion(0)));
     assert!(matches!(refuse(b"\xff\xff"), ApplyError::Undecodable(_)));
-    // Field 20, length-delimited and empty.
-    let unknown = [command.encode_to_vec(), vec![0xa2, 0x01, 0x00]].concat();
-    assert!(matches!(refuse(&unknown), ApplyError::UnknownBody(20)));
+    // Field 21, length-delimited and empty.
+    let unknown = [command.encode_to_vec(), vec![0xaa, 0x01, 0x00]].concat();
+    assert!(matches!(refuse(&unknown), ApplyError::UnknownBody(21)));
     let batch = Some(Body::Batch(script::batch(
         10,
         1,
