@@ -147,6 +147,7 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
       return await scope.wait<Promise<Reply>>((resolve) => {
         const start = (parts: Parts) => {
           scope.onEnd(parts.connection.scope.onEnd(scope.end));
+          if (parts.connection.rejection) scope.end(parts.connection.rejection);
           if (scope.reason) return;
           scope.add(parts.connection.writes, scope);
           resolve(send(parts, scope, copy));

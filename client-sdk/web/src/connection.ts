@@ -47,6 +47,8 @@ export class Connection {
   link?: Link;
   session?: Session;
   token?: Token;
+  /** The server's latest rejection of a connect, while the client keeps trying. It fails publishes and calls at once. */
+  rejection?: RoomcastError;
   /** The most events that a request for history asks for. It is lowered while such requests lose their link. */
   pageEvents = Infinity;
   /** The server's time at the start of the latest link. */
@@ -216,6 +218,8 @@ export class Connection {
     if (!isWithdrawn || !session || scope.reason || this.#isRechecking) throw error;
     if (!this.#withdrawal) this.report((this.#withdrawal = new Withdrawal(error)).error);
     this.#showOffline(this.#withdrawal.error);
+    this.rejection = error;
+    for (const write of this.writes) write.end(error);
     await this.#withdrawal.wait(scope, error);
   }
 
@@ -351,7 +355,7 @@ export class Connection {
     this.link = link;
     this.session = session;
     this.#isRevoked = false;
-    this.#withdrawal = undefined;
+    this.#withdrawal = this.rejection = undefined;
     this.log?.(`session ${session.id} ${session.recovered ? "recovered" : `started (${session.reason})`}`);
     this.linkedAt = at;
     this.#clockSkew = at - Date.now();

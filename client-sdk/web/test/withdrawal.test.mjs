@@ -112,6 +112,7 @@ serially("after a mistake in the policy is corrected", () => {
         // Only a connect verifies a token.
         if (mistake.settings) ada.proxy.cut();
         await becomes(() => retryingOf(ada), [[code, true]]);
+        await assert.rejects(ada.client.publish(room, "n", "rejected"), { code });
         const { connections } = ada.wire;
         await send(room, "missed");
         await until(() => ada.wire.connections > connections);
