@@ -104,10 +104,7 @@ def start_cluster(binary: Path, command: Sequence[str]) -> Iterator[list[Node]]:
     # The latency of a busy disk would change the size of batches.
     fits = MEMORY_DISK.is_dir() and shutil.disk_usage(MEMORY_DISK).free > MEMORY_DISK_FREE_MIN
     env = {"PATH": os.environ["PATH"], "TOKIO_WORKER_THREADS": "2"}
-    document: launcher.Document | None = launcher.Document("development", {"lease": "60s"})
-    # An older release has no document, and takes its settings as flags.
-    if subprocess.run([binary, "apply", "--help"], capture_output=True, check=False).returncode != 0:
-        document, command = None, [*command, "--mode=development", "--lease=60s"]
+    document = launcher.Document("development", {"lease": "60s"})
     with (
         tempfile.TemporaryDirectory("-counts", dir=MEMORY_DISK if fits else None) as root,
         Node.cluster(Path(root), NODES, command, env, document, str(binary)) as nodes,
