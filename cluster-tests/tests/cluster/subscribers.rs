@@ -129,14 +129,14 @@ async fn any_node_reports_that_a_subscriber_has_exceeded_a_limit() {
         let ended = ("roomcast_subscribers_ended_total", &[limit][..]);
         let ended = cluster.wait_metric(ended, |nodes| nodes.iter().any(|count| *count >= 1.0));
         ended.await.unwrap();
-        let (_wire, anew) = connect(&cluster, 2, &auth).await;
+        let (_wire, fresh) = connect(&cluster, 2, &auth).await;
         assert_eq!(
-            anew.text("/resume/reason"),
+            fresh.text("/resume/reason"),
             Some("limit"),
-            "{key}: {anew:?}"
+            "{key}: {fresh:?}"
         );
-        assert_eq!(anew.data["resume"]["ok"], json!(false));
-        assert_ne!(anew.text("/sid"), first.text("/sid"));
+        assert_eq!(fresh.data["resume"]["ok"], json!(false));
+        assert_ne!(fresh.text("/sid"), first.text("/sid"));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Connects the parts of a node to the cluster's document, and applies a single node's own one.
 
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use roomcast_platform::tls::MemberTls;
 use super::{ClientAccess, backends};
 use crate::api::http::ApiAuth;
 use crate::backend::Backends;
-use crate::config::{Bundle, Document, Losses, Mode, ServeConfig};
+use crate::config::{Bundle, Document, Losses, Mode, ServeConfig, reachable};
 use crate::document::{Documents, Enforcer, Operator, Watcher};
 
 /// How often a development node checks whether it can apply the empty document. Tests wait for it.
@@ -53,15 +53,10 @@ pub(super) fn apply_own(
     config: &ServeConfig,
     cluster: &Arc<Cluster>,
     documents: &Arc<Documents>,
-    (mut peer, tls): (SocketAddr, &MemberTls),
+    (peer, tls): (SocketAddr, &MemberTls),
     tasks: &Tasks,
 ) {
-    match peer {
-        _ if !peer.ip().is_unspecified() => {}
-        SocketAddr::V4(_) => peer.set_ip(Ipv4Addr::LOCALHOST.into()),
-        SocketAddr::V6(_) => peer.set_ip(Ipv6Addr::LOCALHOST.into()),
-    }
-    let operator = || Operator::of_node(vec![peer.to_string()], tls);
+    let operator = || Operator::of_node(vec![reachable(peer).to_string()], tls);
     let stop = tasks.token();
     match config.document.clone() {
         Some(_) if has_grown(cluster) => tracing::error!(
@@ -86,7 +81,7 @@ fn has_grown(cluster: &Cluster) -> bool {
 
 /// Applies the empty document whenever the node has none. It never replaces a readable one.
 async fn apply_empty(cluster: Arc<Cluster>, documents: Arc<Documents>, operator: Operator) {
-    let empty = Bundle::new(true, "", Default::default());
+    let empty = Bundle::empty();
     let mut live = documents.live().subscribe();
     while live.wait_for(Option::is_none).await.is_ok() && !has_grown(&cluster) {
         // A lease shows that the node has replayed its log.

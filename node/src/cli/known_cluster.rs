@@ -1,13 +1,13 @@
 //! The cluster that a node's configuration describes, so that commands need no flag for its
 //! addresses, its CA or a token.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use roomcast_platform::tls::DerivedAuthorities;
 
-use crate::config::{ConfigErrors, OperatorSettings};
+use crate::config::{ConfigErrors, OperatorSettings, reachable};
 
 /// The default ports of a node.
 pub(super) const CLIENT_PORT: u16 = 3000;
@@ -106,15 +106,6 @@ impl KnownCluster {
             }
         }
         all
-    }
-}
-
-/// The address at which this machine reaches a listen address.
-fn reachable(listen: SocketAddr) -> SocketAddr {
-    match listen.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listen.port()).into(),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listen.port()).into(),
-        _ => listen,
     }
 }
 

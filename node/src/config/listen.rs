@@ -1,6 +1,6 @@
 //! The addresses of ports, and which of them strangers can reach.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::error::Invalid;
 use super::keys::ListenSection;
@@ -34,6 +34,15 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, Invalid> {
         let expected = "IP:PORT, for example 127.0.0.1:3001 or [::]:3001".to_owned();
         (format!("`{text}` is not a valid listen address"), expected)
     })
+}
+
+/// The address at which this machine reaches a listen address.
+pub(crate) fn reachable(listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listen.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listen.port()).into(),
+        _ => listen,
+    }
 }
 
 /// Parses a `host:port` that other nodes can connect to. The host may be a DNS name.

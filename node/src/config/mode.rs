@@ -11,7 +11,14 @@ pub(crate) enum Mode {
 
 impl Mode {
     pub(super) const NAMES: [(&str, Self); 2] = [
-        ("production", Self::Production),
-        ("development", Self::Development),
+        (Self::Production.name(), Self::Production),
+        (Self::Development.name(), Self::Development),
     ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Production => "production",
+            Self::Development => "development",
+        }
+    }
 }

@@ -113,7 +113,10 @@ impl ApiTokens {
         let mut by_digest = BTreeMap::new();
         for (line, number) in lines {
             let next = read_line(line, number)?;
-            if by_digest.insert(sha256(&next.token), known.len()).is_some() {
+            if by_digest
+                .insert(token_digest(&next.token), known.len())
+                .is_some()
+            {
                 return Err(format!("has a duplicate token in line {number}"));
             }
             known.push(next);
@@ -126,7 +129,7 @@ impl ApiTokens {
 
     /// Looks up the owner of a token. Only digests are compared, so the timing reveals no token.
     pub(crate) fn principal(&self, token: &str) -> Option<&Arc<Principal>> {
-        let index = self.by_digest.get(&sha256(token))?;
+        let index = self.by_digest.get(&token_digest(token))?;
         Some(&self.known[*index].principal)
     }
 
@@ -176,7 +179,7 @@ fn read_line(line: &str, number: u32) -> Result<ApiToken, String> {
     }
     let (scopes, namespaces) = read_scopes(scopes, number)?;
     check_token(token, number)?;
-    let [a, b, c, d, ..] = sha256(token);
+    let [a, b, c, d, ..] = token_digest(token);
     Ok(ApiToken {
         token: token.to_owned(),
         principal: Arc::new(Principal {
@@ -223,7 +226,7 @@ fn read_scopes(list: &str, number: u32) -> Result<(Scopes, Option<TokenNamespace
     }
 }
 
-fn sha256(token: &str) -> [u8; 32] {
+pub(crate) fn token_digest(token: &str) -> [u8; 32] {
     let mut bytes = [0; 32];
     bytes.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
     bytes

@@ -187,10 +187,7 @@ impl Documents {
 
     /// A node of another mode would admit other clients than its peers.
     pub(super) fn check_mode(&self, bundle: &Bundle) -> Result<(), String> {
-        let [own, other] = [self.mode, bundle.mode()].map(|mode| match mode {
-            Mode::Production => "production",
-            Mode::Development => "development",
-        });
+        let [own, other] = [self.mode, bundle.mode()].map(Mode::name);
         match own == other {
             true => Ok(()),
             false => Err(format!(

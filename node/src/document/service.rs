@@ -169,8 +169,7 @@ impl Service {
             return Err(DocumentError::Conflict(stored.version));
         }
         let opened = before.opened.as_ref().ok();
-        // A single development node applies the empty document automatically.
-        let empty = Bundle::new(true, "", Default::default()).digest();
+        let empty = Bundle::empty().digest();
         let is_initial = (stored.version == 0 || opened.is_some_and(|it| it.digest == empty))
             && log
                 .has_no_events()

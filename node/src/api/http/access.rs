@@ -18,7 +18,6 @@ use std::sync::Arc;
 use ::metrics::Counter;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderMap, header};
-use ring::digest::{SHA256, digest};
 use roomcast_platform::metrics;
 
 use super::forward::names_node;
@@ -27,7 +26,7 @@ use crate::api::caller::Caller;
 use crate::api::messages;
 use crate::config::{
     ApiTokens, Derived, Document, LiveDocument, Principal, Scope, ServeConfig, Sites,
-    names_loopback,
+    names_loopback, token_digest,
 };
 use crate::socketio::{Code, Refusal};
 
@@ -181,7 +180,7 @@ impl ApiAccess {
                 AccessVersion::of(it, bound.as_ref())
             }),
             live,
-            operator: operator.map(|token| sha256(&token)).collect(),
+            operator: operator.map(|token| token_digest(&token)).collect(),
         }
     }
 
@@ -193,7 +192,7 @@ impl ApiAccess {
     /// Whether `token` is the operator's, and counts its use. Only digests are compared, so the
     /// timing reveals no token.
     fn is_operator(&self, token: &str) -> bool {
-        let digest = sha256(token);
+        let digest = token_digest(token);
         let is_operator = self.operator.contains(&digest);
         if is_operator {
             let [a, b, c, d, ..] = digest;
@@ -288,12 +287,6 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
     let text = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = text.split_at_checked(BEARER.len())?;
     scheme.eq_ignore_ascii_case(BEARER).then(|| token.trim())
-}
-
-fn sha256(token: &str) -> [u8; 32] {
-    let mut bytes = [0; 32];
-    bytes.copy_from_slice(digest(&SHA256, token.as_bytes()).as_ref());
-    bytes
 }
 
 /// Whether the caller is on this machine. A local proxy connects from loopback on behalf of other

@@ -162,9 +162,9 @@ fn connects_go_to_a_backend_that_has_registered_for_admission() {
         window: 0,
         ..Hello::default()
     };
-    let transport = Transport::Remote(Tunnel::new(1, "anew".to_owned()));
+    let transport = Transport::Remote(Tunnel::new(1, "again".to_owned()));
     let description = Description::read(hello).unwrap();
-    let (id, token) = ("anew".to_owned(), "admits".to_owned());
+    let (id, token) = ("again".to_owned(), "admits".to_owned());
     registry.add(Backend::new(id, 1, token, description, transport));
     assert!(
         registry.for_connect("/", SOCKET, &[]).unwrap().is_none(),

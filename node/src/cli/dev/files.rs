@@ -77,7 +77,7 @@ impl Files {
         let stamp = first.strip_prefix(DOCUMENT_HEADER);
         match stamp.and_then(|it| it.trim().split_once(' ')) {
             Some((_, sum)) if sum == checksum(rest) => {}
-            Some((old_mode, _)) if old_mode != mode_name(mode) => {
+            Some((old_mode, _)) if old_mode != mode.name() => {
                 return Err(io::Error::other(format!(
                     "{} has your changes for {old_mode} mode; use --mode {old_mode} or another \
                      --data-dir, or delete that file",
@@ -88,11 +88,7 @@ impl Files {
             _ => {}
         }
         let generated = format!("{keys}{policy}");
-        let header = format!(
-            "{DOCUMENT_HEADER} {} {}",
-            mode_name(mode),
-            checksum(&generated)
-        );
+        let header = format!("{DOCUMENT_HEADER} {} {}", mode.name(), checksum(&generated));
         let old_policy = match mode {
             Mode::Production => read(&self.old_policy)?,
             Mode::Development => String::new(),
@@ -107,13 +103,6 @@ impl Files {
             true => Ok(()),
             false => std::fs::rename(&self.old_policy, self.old_policy.with_extension("toml.old")),
         }
-    }
-}
-
-pub(super) const fn mode_name(mode: Mode) -> &'static str {
-    match mode {
-        Mode::Production => "production",
-        Mode::Development => "development",
     }
 }
 

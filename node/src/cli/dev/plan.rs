@@ -2,14 +2,14 @@
 
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use roomcast_platform::files::private;
 use roomcast_types::ids::NodeId;
 
-use super::files::{Files, mode_name};
-use crate::config::{DevSettings, Mode};
+use super::files::Files;
+use crate::config::{DevSettings, Mode, reachable};
 
 /// The default drain timeout. It is short because a user is waiting at the terminal.
 const DRAIN_TIMEOUT: &str = "5s";
@@ -96,7 +96,7 @@ impl Plan {
              # Flags replace these lines on the other nodes.\n\
              node_id = {id}\ndata_dir = \"node-{id}\"\nclient_addr = \"{client}\"\n\
              api_addr = \"{api}\"\npeer_addr = \"{peer}\"\n",
-            mode_name(mode),
+            mode.name(),
             members.join(",")
         )
     }
@@ -149,12 +149,7 @@ impl Plan {
 
 /// The URL at which this machine reaches a listen address.
 pub(super) fn url(address: SocketAddr) -> String {
-    let ip = match address.ip() {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
-        ip => ip,
-    };
-    format!("http://{}/", SocketAddr::new(ip, address.port()))
+    format!("http://{}/", reachable(address))
 }
 
 fn arguments(config: &DevSettings, node: &NodePlan) -> Vec<String> {
@@ -162,7 +157,7 @@ fn arguments(config: &DevSettings, node: &NodePlan) -> Vec<String> {
     let file = Files::in_dir(&config.data_dir).node;
     let is_passed = |flag| config.passed.iter().any(|(passed, _)| *passed == flag);
     let mut flags = vec![
-        ("mode", mode_name(config.mode).to_owned()),
+        ("mode", config.mode.name().to_owned()),
         ("node-id", node.id.to_string()),
         ("data-dir", data_dir.display().to_string()),
         ("client-addr", node.client.to_string()),
@@ -192,6 +187,8 @@ fn quoted(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::IpAddr;
+
     use super::*;
 
     const LOCAL: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

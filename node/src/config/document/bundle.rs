@@ -70,6 +70,11 @@ impl Bundle {
         }
     }
 
+    /// The document that a single development node applies automatically.
+    pub(crate) fn empty() -> Self {
+        Self::new(true, "", BTreeMap::new())
+    }
+
     /// Reads a document and the files that it names, without validating their contents. Blocks.
     pub(crate) fn read(path: &Path, mode: Mode) -> Result<Self, ConfigErrors> {
         let text = text::read_large(path, DOCUMENT_BYTES_MAX as u64).map_err(|problem| {
