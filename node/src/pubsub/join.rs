@@ -8,9 +8,9 @@ use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
 use super::authorizer::{Authorizer, UndecidedRooms};
-use super::reply::{Code, Refusal, error_ack, ok_offset, ok_with, reply};
+use super::reply::{Code, Refusal, error_ack, ok_offset, ok_with, reject};
 use super::room_limit::PendingRooms;
-use super::{Pubsub, checks, request, with};
+use super::{Pubsub, checks, request};
 use crate::auth::policy::{Grants, Rights};
 use crate::socketio::rooms::boundary;
 use crate::socketio::{
@@ -139,7 +139,7 @@ impl Pubsub {
         let work = self.begin_request(socket);
         let (join, pending) = match self.admit_join(socket, event).await {
             Ok(authorized) => authorized,
-            Err(refusal) => return reply(ack, Err(refusal)),
+            Err(refusal) => return reject(socket, ack, refusal),
         };
         let has_token = join.options.token.is_some();
         let context = AckContext {
@@ -169,10 +169,10 @@ impl Pubsub {
             request::check_not_private(socket, &room)?;
             checks::check_leave(self.grants(socket).as_deref(), &room).map(|()| room)
         });
-        with(room, ack, |room, ack| {
-            let leave = socket.leave_silently(room);
-            drop(in_order(leave, socket, ack, context));
-        });
+        match room {
+            Ok(room) => drop(in_order(socket.leave_silently(room), socket, ack, context)),
+            Err(refusal) => reject(socket, ack, refusal),
+        }
     }
 }
 

@@ -50,7 +50,7 @@ pub(crate) use authorizer::Authorizer;
 pub use floods::Floods;
 pub(crate) use join::{requests_replay, retries_by_reconnect};
 pub use presence::Presence;
-use reply::{Refusal, reply};
+use reply::{Refusal, reject, reply};
 pub(crate) use request::rooms_named;
 use roomcast_proto::socketio::libraries;
 use roomcast_types::limits;
@@ -220,14 +220,13 @@ impl Handler for Pubsub {
                     waiting.await;
                 }
             }
-            "status" => with(
-                status::operation(socket, &event),
-                ack,
-                |operation, ack| match self.floods.rate(socket, EventClass::Logged) {
+            "status" => match status::operation(socket, &event) {
+                Ok(operation) => match self.floods.rate(socket, EventClass::Logged) {
                     Some(refusal) => reply(ack, Ok(refusal)),
                     None => drop(join::in_order(operation, socket, ack, Default::default())),
                 },
-            ),
+                Err(refusal) => reject(socket, ack, refusal),
+            },
             "ack" => socket.take_acknowledgement(&event, ack),
             // These futures are boxed, so that they do not enlarge the future of every publish.
             "members" => match may(Rights::MEMBERS) {
@@ -235,30 +234,22 @@ impl Handler for Pubsub {
                     let authorize = self.read_check(socket, Rights::MEMBERS);
                     Box::pin(members::respond(socket, &event, ack, authorize)).await;
                 }
-                Err(refusal) => reply(ack, Err(refusal)),
+                Err(refusal) => reject(socket, ack, refusal),
             },
             "presence" => match may(Rights::PRESENCE) {
                 Ok(()) => Box::pin(self.presence.answer(socket, &event, ack)).await,
-                Err(refusal) => reply(ack, Err(refusal)),
+                Err(refusal) => reject(socket, ack, refusal),
             },
             "history" => match may(Rights::HISTORY) {
                 Ok(()) => {
                     let authorize = self.read_check(socket, Rights::HISTORY);
                     Box::pin(history::respond(socket, &event, ack, authorize)).await;
                 }
-                Err(refusal) => reply(ack, Err(refusal)),
+                Err(refusal) => reject(socket, ack, refusal),
             },
             name => reply(ack, Err(Refusal::unknown_event(name))),
         }
     }
 
     async fn on_disconnect(&self, _: &Socket, _reason: &str) {}
-}
-
-/// Runs `go` with a valid request, or replies with the error.
-fn with<T>(request: Result<T, Refusal>, ack: Option<Ack>, go: impl FnOnce(T, Option<Ack>)) {
-    match request {
-        Ok(request) => go(request, ack),
-        Err(refusal) => reply(ack, Err(refusal)),
-    }
 }

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use roomcast_platform::edge::is_planted;
 use roomcast_state::AFTER_KEYS_MAX;
 
-use super::reply::{error_ack, ok_offset, ok_with, reply};
+use super::reply::{error_ack, ok_offset, ok_with, reject, reply};
 use super::request::Publish;
 use super::room_limit::PendingRooms;
 use super::{Pubsub, checks};
@@ -26,7 +26,7 @@ impl Pubsub {
             Ok(publish)
         });
         match permitted.map(|publish| (self.floods.rate(socket, publish.class), publish)) {
-            Err(refusal) => reply(ack, Err(refusal)),
+            Err(refusal) => reject(socket, ack, refusal),
             Ok((Some(rate_limited), _)) => reply(ack, Ok(rate_limited)),
             // An unlogged event creates no room.
             Ok((None, publish)) if publish.class != EventClass::Logged => {
@@ -51,7 +51,7 @@ impl Pubsub {
         let grants = self.grants(socket);
         match checks::check_publish(grants.as_deref(), socket, &publish).and(admitted) {
             Ok(pending) => send(socket, publish, ack, pending),
-            Err(refusal) => reply(ack, Err(refusal)),
+            Err(refusal) => reject(socket, ack, refusal),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use roomcast_proto::offset::Offset;
 
-use crate::socketio::Ack;
+use crate::socketio::{Ack, OperationError, Socket};
 pub(crate) use crate::socketio::{Code, Refusal};
 
 /// Formats `[{"ok":true,"offset":"…"}]`, with `"duplicate":true` if the idempotency key was already
@@ -34,5 +34,14 @@ pub(crate) fn reply(ack: Option<Ack>, response: Result<String, Refusal>) {
     let args = response.unwrap_or_else(|refusal| error_ack(&refusal));
     if let Some(ack) = ack {
         ack.send_raw(args.as_bytes(), Vec::new());
+    }
+}
+
+/// Replies to a request that failed its checks. A node without a lease may have checked it against
+/// an outdated policy, so its client must retry instead.
+pub(super) fn reject(socket: &Socket, ack: Option<Ack>, refusal: Refusal) {
+    match socket.group.holds_lease() {
+        true => reply(ack, Err(refusal)),
+        false => reply(ack, Err(OperationError::Unavailable.into())),
     }
 }

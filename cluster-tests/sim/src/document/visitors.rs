@@ -201,7 +201,6 @@ impl Visitors {
                     auth: &mut auth,
                     is_connected: false,
                     call: None,
-                    was_denied: false,
                 };
                 reader.run().await;
             }
@@ -221,8 +220,6 @@ struct Reader<'a> {
     is_connected: bool,
     /// The request in flight, and the version that was in effect when it began.
     call: Option<(&'static str, u64)>,
-    /// Whether the last request was denied although the right was granted.
-    was_denied: bool,
 }
 
 impl Reader<'_> {
@@ -279,16 +276,11 @@ impl Reader<'_> {
 
     fn acknowledged(&mut self, response: &Value) -> Option<()> {
         let (visitors, node, (call, since)) = (self.visitors, &self.node, self.call.take()?);
-        let was_denied = std::mem::take(&mut self.was_denied);
         let what = format!("{response} for its {call}");
         if response["ok"] == true {
             visitors.granted((self.name, &what), node, Right::Room, since);
         } else if response["error"]["code"] == "forbidden" {
-            // A node that wakes without its lease may deny one request before it disconnects.
-            self.was_denied = visitors.verdict(node, Right::Room, since, false).is_some();
-            if was_denied || !self.was_denied {
-                visitors.denied((self.name, &what), node, Right::Room, since);
-            }
+            visitors.denied((self.name, &what), node, Right::Room, since);
         }
         Some(())
     }
