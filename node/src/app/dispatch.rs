@@ -164,6 +164,10 @@ impl Resolver for ByDocument {
         self.last_resort(name).is_some()
     }
 
+    fn owner(&self, name: &str, socket: Option<&Socket>) -> String {
+        self.unowned.backends.owner(name, socket).to_string()
+    }
+
     fn last_resort(&self, name: &str) -> Option<SharedCallbacks> {
         let backends = &self.unowned.backends;
         let assignment = backends.assignment(name);

@@ -52,6 +52,10 @@ impl SocketTable {
         Arc::clone(tracked)
     }
 
+    pub(super) fn get(&self, socket: &Socket) -> Option<Arc<TrackedSocket>> {
+        self.0.lock().get(&key(socket)).map(Arc::clone)
+    }
+
     /// Removes a disconnected socket's entry and returns it for the final call.
     pub(super) fn take(&self, socket: &Socket) -> Option<Arc<TrackedSocket>> {
         self.0.lock().remove(&key(socket))

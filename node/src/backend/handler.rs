@@ -58,6 +58,15 @@ impl BackendHandler {
         self.0.is_reassigned(namespace, assignment)
     }
 
+    /// The assignment of `namespace`, or that of a `socket` which a new document is about to close.
+    pub(crate) fn owner(&self, namespace: &str, socket: Option<&Socket>) -> Assignment {
+        let current = self.assignment(namespace);
+        match socket.and_then(|it| self.0.sockets.get(it)) {
+            Some(tracked) if !current.continues(&tracked.assignment) => tracked.assignment.clone(),
+            _ => current,
+        }
+    }
+
     /// Returns the handler that calls a webhook.
     pub(crate) fn webhook(&self, webhook: Arc<Webhook>) -> SharedCallbacks {
         webhook::handler(Arc::clone(&self.0), webhook)

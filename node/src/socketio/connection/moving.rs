@@ -61,7 +61,8 @@ impl ClientConnection {
                 }
                 return None;
             };
-            moved.push(moved_socket(&socket, frozen));
+            let owner = (self.clients.namespaces).owner(socket.namespace(), Some(&socket));
+            moved.push(moved_socket(&socket, frozen, owner));
             left.sockets.push(socket);
         }
         for slot in slots {
@@ -148,6 +149,10 @@ impl Clients {
         let mut reports = Vec::with_capacity(moved.sockets.len());
         for socket in moved.sockets {
             let handler = self.namespaces.find(&socket.namespace)?;
+            // A new owner has not admitted this client, which must therefore connect again.
+            if socket.owner != self.namespaces.owner(&socket.namespace, None) {
+                return None;
+            }
             let connecting = client.connecting(&socket.namespace, handler);
             let (report, is_attached) = oneshot::channel();
             reports.push(is_attached);
@@ -253,7 +258,7 @@ impl Connecting {
     }
 }
 
-fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
+fn moved_socket(socket: &Socket, frozen: Frozen, owner: String) -> MovedSocket {
     let local = &socket.local;
     let served_by: Option<ServedBy> = socket.connection.extensions.get();
     let served_by = served_by.filter(|by| by.admitted.is_none());
@@ -289,6 +294,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen) -> MovedSocket {
         meta: local.meta.as_ref().map(|access| access.by_policy()),
         has_policy: local.announces_removals_as_left(),
         awaits_setup: socket.awaits_setup(),
+        owner,
     }
 }
 

@@ -9,6 +9,7 @@ use roomcast_types::limits;
 use super::Handler;
 use super::callbacks::{SharedCallbacks, callbacks};
 use crate::auth::Authenticator;
+use crate::socketio::Socket;
 
 /// A predicate on namespace names.
 type Pattern = Arc<dyn Fn(&str) -> bool + Send + Sync>;
@@ -26,6 +27,9 @@ pub(crate) trait Resolver: Send + Sync + 'static {
 
     /// Whether [`Resolver::last_resort`] opens a namespace because it is known to be in use.
     fn knows(&self, name: &str) -> bool;
+
+    /// Names who decides about the clients of a namespace now, or who has admitted its `socket`.
+    fn owner(&self, name: &str, socket: Option<&Socket>) -> String;
 }
 
 /// The handlers of a node, by namespace. A namespace is closed unless it is opened explicitly.
@@ -156,6 +160,15 @@ impl Namespaces {
                 .is_some_and(|resolver| resolver.resolve(name).is_some() || resolver.knows(name))
     }
 
+    /// See [`Resolver::owner`]. It is empty for a namespace that no document can reassign.
+    pub(crate) fn owner(&self, name: &str, socket: Option<&Socket>) -> String {
+        let resolver = self
+            .resolver
+            .as_ref()
+            .filter(|_| !self.serves_by_name(name));
+        resolver.map_or_else(String::new, |it| it.owner(name, socket))
+    }
+
     /// Returns the handler of a namespace, if it is open.
     pub(crate) fn find(&self, name: &str) -> Option<SharedCallbacks> {
         let handler = self.find_unwrapped(name)?;
@@ -219,6 +232,10 @@ mod tests {
     struct OnlyRoomSevenAndEight;
 
     impl Resolver for OnlyRoomSevenAndEight {
+        fn owner(&self, _: &str, _: Option<&Socket>) -> String {
+            String::new()
+        }
+
         fn resolve(&self, name: &str) -> Option<SharedCallbacks> {
             let opened = callbacks(Arc::new(Named("opened")));
             ["/room-7", "/room-8"].contains(&name).then_some(opened)

@@ -8,6 +8,7 @@ use super::super::testing::handshake;
 use super::*;
 use crate::pubsub::Pubsub;
 use crate::socketio::testing::{session, texts};
+use crate::socketio::{Resolver, SharedCallbacks, callbacks};
 
 /// The capacity of an outbox that is never drained.
 const FRAMES: usize = 1000;
@@ -231,5 +232,41 @@ async fn a_move_asks_the_client_to_renew_each_open_presence_subscription() {
     ]);
     assert_eq!(fields, json!(["presence", "open", true, 1]));
     drop((departed, client));
+    node.end().await;
+}
+
+/// Serves every namespace with one handler, under the name of its current owner.
+struct Owned(Arc<parking_lot::Mutex<&'static str>>);
+
+impl Resolver for Owned {
+    fn resolve(&self, _: &str) -> Option<SharedCallbacks> {
+        Some(callbacks(Arc::new(Pubsub::default())))
+    }
+
+    fn last_resort(&self, _: &str) -> Option<SharedCallbacks> {
+        None
+    }
+
+    fn knows(&self, _: &str) -> bool {
+        true
+    }
+
+    fn owner(&self, _: &str, _: Option<&Socket>) -> String {
+        (*self.0.lock()).to_owned()
+    }
+}
+
+#[tokio::test]
+async fn a_client_is_not_adopted_if_its_namespace_got_another_owner_during_the_move() {
+    let owner = Arc::new(parking_lot::Mutex::new("shop"));
+    let node = Node::start(Namespaces::closed().with_resolver(Owned(Arc::clone(&owner)))).await;
+    for (next, is_adopted) in [("shop", true), ("games", false)] {
+        let (mut client, _old) = joined(&node).await;
+        let Departed { state, left } = depart(&mut client).await;
+        *owner.lock() = next;
+        let adopted = node.acceptor().adopt(state, session(FRAMES));
+        assert_eq!(adopted.is_some(), is_adopted, "{next}");
+        drop((left, client));
+    }
     node.end().await;
 }
