@@ -305,7 +305,13 @@ impl Peer for PeerPort {
         request: Request<pb::AskRequest>,
     ) -> Result<Response<pb::AskResponse>, Status> {
         let response = self.handler.on_ask(0, request.into_inner()).await;
-        response.map(Response::new)
+        // Only a node that is starting fails here, and its operator may have to act.
+        response
+            .map(Response::new)
+            .map_err(|starting| match self.peers.waits.what().as_str() {
+                "" => starting,
+                what => Status::unavailable(format!("this node waits for {what}")),
+            })
     }
 
     async fn create(
