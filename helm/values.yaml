@@ -35,9 +35,9 @@ document: ""
 # watcher applies a changed Secret within about two minutes.
 documentSecrets: []
 
-# Lets empty disks start a new cluster. Set it for the first install only: while it is set, the loss
-# of all disks starts an empty cluster. A restore does not need it.
-create: false
+# The date of the first install, as in --set create=$(date +%F). Empty disks can start a new cluster
+# only until the end of the next day in UTC, so the value can stay. A restore ignores it.
+create: ""
 
 # The pods with disks, which are the Raft voters: 1, 3, 5 or 7.
 replicas: 3

@@ -2,7 +2,7 @@
 replicas: 1
 mode: development
 document: ""
-create: true
+create: 2027-01-09
 antiAffinity: none
 zoneSpread: false
 podDisruptionBudget:

@@ -45,18 +45,34 @@
   {{- end -}}
 {{- end -}}
 
-{{- $isRepair := or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled -}}
-{{- $set := include "roomcast.runningSet" . | fromJson -}}
-{{- if .Values.create -}}
-  {{- if $isRepair -}}
-    {{- fail "create: a restore or a recovery must not start an empty cluster. Set create=false" -}}
-  {{- else if ($set.status).readyReplicas -}}
-    {{- fail "create: the cluster exists, and with this value the loss of all disks would start an empty one. Set create=false" -}}
+{{- $today := now | date "2006-01-02" -}}
+{{- with .Values.create -}}
+  {{- if ne (toString .) (toDate "2006-01-02" (toString .) | date "2006-01-02") -}}
+    {{- fail (printf "create: expected the date of the first install, because the permission must expire. Set create=%s" $today) -}}
+  {{- else if gt . (now | dateModify "24h" | date "2006-01-02") -}}
+    {{- fail (printf "create: %s is in the future, and until then the loss of all disks would start an empty cluster. Set create=%s" . $today) -}}
   {{- end -}}
-{{- else if not (or $isRepair $set) -}}
+{{- end -}}
+{{- $mayCreate := gt (include "roomcast.createUntil" .) (dateInZone "2006-01-02T15:04:05Z" now "UTC") -}}
+{{- if not (or $mayCreate (include "roomcast.isRepair" .) (include "roomcast.runningSet" . | fromJson)) -}}
   {{- $claim := printf "%s-%s-0" (include "roomcast.claimName" .) (include "roomcast.fullname" .) -}}
   {{- if and (include "roomcast.isMissing" (list . "PersistentVolumeClaim" $claim)) (not (include "roomcast.restoreState" . | fromJson).claims) -}}
-    {{- fail (printf "create: the claim %s does not exist, and empty disks never start a cluster automatically. Add `--set create=true` for a new cluster, or see \"Restoring\" in the chart's README" $claim) -}}
+    {{- fail (printf "create: the claim %s does not exist, and empty disks never start a cluster automatically. Add `--set create=%s` for a new cluster, or see \"Restoring\" in the chart's README" $claim $today) -}}
   {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "roomcast.isRepair" -}}
+{{- if or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled }}true{{ end -}}
+{{- end -}}
+
+{{/*
+The time until which a starting watcher may create a cluster; empty if it may not. The watcher compares it with its clock, so
+the rendered objects do not depend on the time. Two days from midnight in UTC cover the date in every time zone.
+*/}}
+{{- define "roomcast.createUntil" -}}
+{{- if and .Values.create (not (include "roomcast.isRepair" .)) -}}
+  {{- $start := toDate "2006-01-02Z07:00" (printf "%vZ" .Values.create) -}}
+  {{- dateInZone "2006-01-02T15:04:05Z" (dateModify "48h" $start) "UTC" -}}
 {{- end -}}
 {{- end -}}

@@ -51,8 +51,9 @@ spec:
             - {{ .Values.mode }}
             - --seeds
             - {{ include "roomcast.seeds" . | quote }}
-            {{- if .Values.create }}
-            - --create
+            {{- with include "roomcast.createUntil" . }}
+            - --create-until
+            - {{ quote . }}
             {{- end }}
           env:
             {{- include "roomcast.secretVariable" (list . false) | nindent 12 }}

@@ -22,7 +22,8 @@ def check_cells(helm: str, chart: Path, kube: str, namespace: str,
     script = "".join(guide.commands())
     with tempfile.TemporaryDirectory() as folder:
         def render(arguments: str) -> list[Doc]:
-            line = [helm, "template", *shlex.split(arguments), "-n", namespace, "--kube-version", kube]
+            own = shlex.join(["-n", namespace, "--kube-version", kube])
+            line = ["bash", "-c", f"{shlex.quote(helm)} template {arguments} {own}"]
             done = subprocess.run(line, cwd=folder, stdout=subprocess.PIPE, timeout=120, check=True)
             return [doc for doc in yaml.safe_load_all(done.stdout) if doc]
 

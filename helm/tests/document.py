@@ -11,7 +11,7 @@ from command import flag
 from keys import moved_settings
 from links import mount_problems, security_problems
 from objects import Doc, box, find, labels, of_kind, pod, selects, servers, watcher
-from render import EMPTY_NAMESPACE, Claim, Live, Renderer, live_objects
+from render import CREATE, EMPTY_NAMESPACE, Claim, Live, Renderer, live_objects
 
 # What the reader's Secrets hold, by their keys.
 FILES = {
@@ -90,9 +90,14 @@ def check_changes(render: Renderer, claim: Claim) -> None:
     more, _ = render([*gateways, "documentSecrets={tokens,cluster-secret,keys}"], {})
     claim("documentSecrets", "are mounted once each, after `secret`",
           mounted_secrets(more) == ["cluster-secret", "tokens", "keys"])
-    creating, _ = render([*gateways, "create=true"], {})
-    claim("create", "is the only way to --create",
+    creating, _ = render([*gateways, "create=2026-12-30"], {})
+    claim("create", "is the only way to --create-until",
           ["--create" in str(docs) for docs in (first, creating)] == [False, True])
+    claim("create", "expires at the end of the next day",
+          "'--create-until', '2027-01-01T00:00:00Z'" in str(creating))
+    for repair in ("restore.enabled=true", "recover.enabled=true"):
+        docs, error = render([repair, CREATE], {})
+        claim("create", f"is ignored with {repair}\n{error}", bool(docs) and "--create" not in str(docs))
     for name, docs in (("document", changed), ("documentSecrets", more), ("create", creating)):
         claim(name, "replaces the watcher, and no node or gateway",
               servers(docs) == servers(first) and pod(watcher(docs)) != pod(watcher(first)))
@@ -101,21 +106,23 @@ def check_changes(render: Renderer, claim: Claim) -> None:
 
 
 def check_create(render: Renderer, claim: Claim) -> None:
-    installed, _ = render(["create=true"], {})
+    installed, _ = render([CREATE], {})
     running, waiting = live_objects(installed), live_objects(installed, is_waiting=True)
     disks = {key: doc for key, doc in running.items() if key.startswith("PersistentVolumeClaim/")}
     # The last item is a word of the error, or empty if Helm accepts the values.
     cases: list[tuple[str, list[str], Live, str]] = [
-        ("a first install", ["create=true"], {}, ""),
-        ("a first install without it", [], {}, "create=true"),
-        ("the repair of a first install", ["create=true"], waiting, ""),
-        ("an upgrade that keeps it", ["create=true"], running, "create=false"),
+        ("a first install", [CREATE], {}, ""),
+        ("a first install without it", [], {}, "--set create=2"),
+        ("a first install after its expiry", ["create=2026-12-30"], {}, "--set create=2"),
+        ("a value that never expires", ["create=true"], {}, "expected the date"),
+        ("a day that does not exist", ["create=2026-02-30"], {}, "expected the date"),
+        ("a date in the future", ["create=2999-01-01"], running, "in the future"),
+        ("the repair of a first install", [CREATE], waiting, ""),
+        ("an upgrade that keeps it", ["create=2026-12-30"], running, ""),
         ("an upgrade that removes it", [], running, ""),
         ("an install on old disks", [], disks, ""),
         ("an install that lacks the disk of pod 0", [], dict(list(disks.items())[1:]), ""),
         ("a restore", ["restore.enabled=true"], {}, ""),
-        ("a restore with it", ["restore.enabled=true", "create=true"], {}, "create=false"),
-        ("a recovery with it", ["recover.enabled=true", "create=true"], waiting, "create=false"),
     ]
     for name, sets, live, word in cases:
         docs, error = render(sets, {**EMPTY_NAMESPACE, **live})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -22,6 +23,7 @@ LOOKUP = """{{- define "roomcast.lookup" -}}
 """
 
 REQUIRED = Path(__file__).with_name("required.yaml")
+CREATE = f"create={time.strftime('%Y-%m-%d')}"
 
 # Every namespace has this object.
 EMPTY_NAMESPACE: Live = {"ConfigMap/kube-root-ca.crt": {"kind": "ConfigMap"}}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from command import flag
 from objects import Doc, box, find, gateways, of_kind, port_names
-from render import EMPTY_NAMESPACE, Claim, Renderer, live_objects
+from render import CREATE, EMPTY_NAMESPACE, Claim, Renderer, live_objects
 
 GATEWAYS = "gateway.enabled=true"
 RESTART = "settings.sessions_max=1000"
@@ -102,7 +102,7 @@ def check_upgrades(render: Renderer, claim: Claim) -> list[Doc]:
     for kind, sets in (("ServiceAccount", ["serviceAccount.create=false", "serviceAccount.name=parents"]),
                        ("Secret", ["image.pullSecrets[0].name=parents"])):
         for name in ("parents", "other"):
-            docs, error = render([*sets, "create=true"], {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
+            docs, error = render([*sets, CREATE], {**EMPTY_NAMESPACE, f"{kind}/{name}": {"kind": kind}})
             claim(f"install: the {kind} of a parent chart", f"is needed only if it exists\n{error}",
                   bool(docs) and ("parents" in str(of_kind(docs, "Job"))) == (name == "parents"))
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from .api import Api, api_of, wait_retained
-from .cluster import FOLDER, NAME, OBJECTS, POLICY, QUICK, READY, RELEASE, WATCHER, Cluster, Failed, require
+from .cluster import CREATE, FOLDER, NAME, OBJECTS, POLICY, QUICK, READY, RELEASE, WATCHER, Cluster, Failed, require
 
 CHECKS = f"-lapp.kubernetes.io/name={NAME}-check"
 
@@ -147,7 +147,7 @@ def gitops(cluster: Cluster) -> None:
 
     cluster.clear()
     cluster.values += [*QUICK, "replicas=1", "gateway.enabled=true", "gateway.replicas=2",
-                       "create=true", "settings.cookie=a b"]
+                       CREATE, "settings.cookie=a b"]
     try:
         with restricted(cluster):
             check("Failed")
@@ -157,7 +157,6 @@ def gitops(cluster: Cluster) -> None:
             cluster.kubectl("rollout", "status", gateways, within=READY)
             cluster.wait_ready()
             pods, version = cluster.pod_ids(), cluster.version()
-            cluster.values += ["create=false"]
             cluster.write_document(policy=f'{POLICY}"other" = "jion"')
             kubectl("apply")
             require(not cluster.succeeds("rollout", "status", WATCHER, "--timeout=20s")

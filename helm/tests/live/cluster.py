@@ -32,6 +32,7 @@ CLIENTS_EACH = 1000
 # Until all clients are there, who come one after the other, and until they have come to their end.
 LOAD_START, LOAD_END = 60 + CLIENTS // 2, 240
 READY = 300
+CREATE = f"create={time.strftime('%Y-%m-%d')}"
 # Values that shorten rollouts, for steps that do not test their timing.
 QUICK = ("minReadySeconds=0", "drain.endpointDelaySeconds=1", "probes.startup.periodSeconds=1",
          "probes.readiness.periodSeconds=1", "resources.requests.cpu=100m")
@@ -117,11 +118,10 @@ class Cluster:
         self.helm(verb, RELEASE, self.chart, "--timeout", f"{READY}s", *["--wait"] * waits, *self.flags())
 
     def create(self, *more: str) -> None:
-        """Starts a new cluster, and then removes `create`, as the README does."""
+        """Starts a new cluster. Its values then have a date that has expired, as on any later day."""
         self.values += more
-        self.helm("install", RELEASE, self.chart, "--timeout", f"{READY}s", "--wait",
-                  *self.flags("create=true"))
-        self.apply("upgrade")
+        self.helm("install", RELEASE, self.chart, "--timeout", f"{READY}s", "--wait", *self.flags(CREATE))
+        self.apply("upgrade", "create=2026-12-30")
 
     def flags(self, *more: str, has_document: bool = True) -> list[str]:
         """The release's values and these, as arguments for Helm."""

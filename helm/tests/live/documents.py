@@ -12,7 +12,7 @@ from pathlib import Path
 
 from . import readme
 from .api import Api, api_of, wait_retained
-from .cluster import NAME, POLICY, QUICK, RELEASE, WATCHER, Cluster, require
+from .cluster import CREATE, NAME, POLICY, QUICK, RELEASE, WATCHER, Cluster, require
 
 NEWS = f'{POLICY}"news" = "join publish"\n'
 # Long enough for a watcher to start and to retry several times.
@@ -36,7 +36,7 @@ def first_steps(cluster: Cluster) -> None:
     cluster.kubectl("delete", "secret", RELEASE)
     with tempfile.TemporaryDirectory() as folder:
         own = shlex.join(cluster.flags(*QUICK, has_document=False))
-        readme.run(cluster, folder, install.replace("--set create=true", f"--set create=true {own}"))
+        readme.run(cluster, folder, install.replace("--set create=", f"{own} --set create="))
         pods = cluster.pod_ids()
         document, tokens = Path(folder, RELEASE, "cluster.toml"), Path(folder, RELEASE, "secrets", "api-tokens")
         document.write_text(f'{document.read_text()}\n["/news".guests]\n"lobby" = "join"\n')
@@ -169,10 +169,10 @@ def two_watchers(cluster: Cluster) -> None:
 
 def lost_cluster(cluster: Cluster) -> None:
     cluster.clear()
-    cluster.rejects("--set create=true", verb="install")
+    cluster.rejects("--set create=2", verb="install")
     cluster.reinstall(*QUICK)
     old = cluster.one_cluster(3)
-    cluster.rejects("create=false", "create=true")
+    cluster.rejects("expected the date", "create=true")
     cluster.lose_disks(0, 1, 2)
     cluster.kubectl("rollout", "restart", WATCHER)
     cluster.wait("the empty nodes to run",
@@ -180,7 +180,7 @@ def lost_cluster(cluster: Cluster) -> None:
     time.sleep(QUIET_SECONDS)
     require(not cluster.get("statefulset", NAME)["status"].get("readyReplicas") and not cluster.is_applied(),
             "empty disks started a cluster")
-    cluster.helm("upgrade", RELEASE, cluster.chart, "--wait", *cluster.flags("create=true"))
+    cluster.helm("upgrade", RELEASE, cluster.chart, "--wait", *cluster.flags(CREATE))
     require(cluster.one_cluster(3) != old, "the lost cluster is back")
 
 
@@ -205,6 +205,6 @@ STEPS: dict[str, Callable[[Cluster], None]] = {
     "document: a rotated token": rotated_token,
     "document: a rotated cluster secret": rotated_secret,
     "document: two watchers": two_watchers,
-    "document: all disks lost without create": lost_cluster,
+    "document: all disks lost after create has expired": lost_cluster,
     "document: from development to production": development,
 }

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from .api import api_of
 from .changes import CHECKS, flood
-from .cluster import NAME, QUICK, RELEASE, Cluster, Failed, require
+from .cluster import CREATE, NAME, QUICK, RELEASE, Cluster, Failed, require
 
 PARENT = {
     "Chart.yaml": json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0",
@@ -90,7 +90,7 @@ def subchart(cluster: Cluster) -> None:
                     *(f"--set=rooms.{pair}" for pair in values)]
 
         try:
-            cluster.helm(*deploy("join", "--set=rooms.create=true"))
+            cluster.helm(*deploy("join", f"--set=rooms.{CREATE}"))
             cluster.helm(*deploy("join publish"))
             cluster.fails("UPGRADE FAILED", *deploy("join pubish", "--timeout=30s"))
             cluster.helm("rollback", "shop", "2", "--wait")

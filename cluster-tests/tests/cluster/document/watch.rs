@@ -84,6 +84,44 @@ async fn a_watcher_creates_the_cluster_follows_its_files_and_reports_an_invalid_
 }
 
 #[tokio::test]
+async fn a_watcher_that_starts_after_its_time_creates_no_cluster() {
+    let spec = spec(1).founded_by(1);
+    let mut cluster = Cluster::prepare(&spec).unwrap();
+    cluster.start_as(0, &spec, &Role::of(&spec, 0)).unwrap();
+    let late = Watcher::start(&cluster, &["--create-until", "2020-01-01T00:00:00Z"]);
+    late.wait(503, "--create").await;
+    sleep(OBSERVED).await;
+    wait_unready(&cluster, 0, "--create").await;
+
+    let timely = Watcher::start(&cluster, &["--create-until", "9999-01-01T00:00:00Z"]);
+    timely.wait(200, "").await;
+    late.wait(200, "").await;
+}
+
+/// A rolling update continues only when its first node is ready, and only a document in that node's
+/// mode makes it ready.
+#[tokio::test]
+async fn a_watcher_follows_a_rollout_from_development_to_production() {
+    let mut cluster = start(&ClusterSpec::new(3).flag("--groups", "2")).await;
+    let spec = spec(3);
+    (cluster.is_production, cluster.document) = (true, spec.document.clone());
+    let watcher = Watcher::start(&cluster, &[]);
+    watcher.wait(503, "development").await;
+    for node in (0..3).rev() {
+        cluster.nodes[node].kill9().unwrap();
+        cluster
+            .start_as(node, &spec, &Role::of(&spec, node))
+            .unwrap();
+        cluster.wait_ready(node).await.unwrap();
+    }
+    watcher.wait(200, "").await;
+    for node in 0..3 {
+        let stranger = admission(&cluster, node, "/", &json!({})).await;
+        assert_eq!(stranger, Admission::Rejected, "index {node}");
+    }
+}
+
+#[tokio::test]
 async fn a_watcher_yields_to_another_writer_until_it_restarts() {
     let cluster = start(&spec(1)).await;
     let mut watcher = Watcher::start(&cluster, &[]);

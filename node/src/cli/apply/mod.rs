@@ -44,6 +44,14 @@ pub(super) struct Args {
     /// Create the cluster if all its first members have empty disks
     #[arg(id = "creates", long = "create")]
     creates: bool,
+    /// Like --create, but only if the watcher starts before this time, such as 2027-01-31T00:00:00Z
+    #[arg(
+        long,
+        value_name = "TIME",
+        requires = "watch",
+        conflicts_with = "creates"
+    )]
+    create_until: Option<humantime::Timestamp>,
     /// Only validate the document and its files, without a cluster
     #[arg(long, conflicts_with_all = ["creates", "dry_run", "watch"])]
     check: bool,

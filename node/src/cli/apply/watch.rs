@@ -4,6 +4,7 @@ use std::future::{IntoFuture, pending};
 use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::time::SystemTime;
 
 use axum::Router;
 use http::StatusCode;
@@ -23,7 +24,7 @@ pub(super) fn run(args: &Args, node: &OperatorSettings) -> Result<ExitCode, Fail
         let mut signals = EndSignals::take()?;
         let source = DocumentSource::File(args.file.clone());
         let operator = super::operator(node)?;
-        let watcher = Watcher::new(source, node.mode, operator, args.creates, args.confirm);
+        let watcher = Watcher::new(source, node.mode, operator, may_create(args), args.confirm);
         let state = watcher.state();
         tokio::select! {
             served = serve_readiness(args.ready_addr, state) => served?,
@@ -32,6 +33,19 @@ pub(super) fn run(args: &Args, node: &OperatorSettings) -> Result<ExitCode, Fail
         }
         Ok::<_, Failure>(ExitCode::SUCCESS)
     })
+}
+
+/// A watcher's flags outlive the first install. With `--create`, its restart after the loss of all
+/// disks would start an empty cluster.
+fn may_create(args: &Args) -> bool {
+    let Some(until) = &args.create_until else {
+        return args.creates;
+    };
+    let may_create = SystemTime::now() < **until;
+    if !may_create {
+        tracing::info!(%until, "the time to create a cluster has passed, so empty disks wait");
+    }
+    may_create
 }
 
 async fn serve_readiness(

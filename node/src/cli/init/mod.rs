@@ -132,7 +132,7 @@ fn kubernetes_steps(args: &Args, name: &str) -> String {
         "Now run:\n  \
          kubectl create secret generic {name} --from-file={}\n  \
          helm install {name} ./helm --wait --set image.repository=REGISTRY/roomcast \\\n    \
-         --set secret={name} --set-file document={} --set create=true",
+         --set secret={name} --set-file document={} --set create=$(date +%F)",
         path("secrets"),
         path(DOCUMENT_FILE)
     )
