@@ -87,7 +87,7 @@ def invalid_configuration(cluster: Cluster) -> None:
                           keys='jwt_secret_file = "secrets/hs256"\njwt_audience = "e2e"')
         before, revision = deployed(), cluster.revision()
         expect_rejected("settings.cookie=a b", "node", "cookie")
-        expect_rejected("gateway.settings.parser=morse", "gateway", "morse")
+        expect_rejected("gateway.settings.cookie=morse code", "gateway", "morse")
         require(deployed() == before, "a rejected upgrade changed the release")
         cluster.apply("upgrade", "settings.cookie=ab")
         require(deployed() != before, "the corrected setting was not deployed")
