@@ -216,6 +216,8 @@ impl Service {
                 losses.extend(counted.lines());
                 changes.extend(uncounted);
             }
+        } else {
+            changes.extend(plan.document.contents());
         }
         let evicted = match plan.pending.is_empty() {
             true => 0,

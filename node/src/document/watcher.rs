@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use roomcast_platform::edge;
+use roomcast_platform::{edge, metrics};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -65,6 +65,9 @@ impl Watcher {
         loop {
             let outcome = self.step().await;
             let is_waiting = matches!(outcome, Err(DocumentError::Unavailable(_)));
+            // A single node has no other way to tell its operator that a removed token still works.
+            let is_rejected = matches!(outcome, Err(DocumentError::Invalid(_)));
+            metrics::file_refused("document").set(f64::from(is_rejected));
             let state = outcome.map_err(|error| error.to_string());
             if *self.state.borrow() != state {
                 match &state {

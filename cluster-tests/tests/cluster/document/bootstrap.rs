@@ -33,7 +33,7 @@ async fn empty_disks_wait_and_competing_commands_create_one_cluster() {
     }
     assert_all_wait(&cluster).await;
     let error = apply_exits(&cluster, &spec.document, &["--timeout", "2s"], 1).await;
-    assert_has(&error, &["--create"]);
+    assert_has(&error, &["--create", "check data_dir"]);
     assert_all_wait(&cluster).await;
     assert_admits_nobody(&cluster, 0).await;
 
@@ -76,8 +76,22 @@ async fn a_single_node_applies_its_file_and_needs_create_for_an_empty_disk() {
     cluster.nodes[0].args_mut().push("--create".to_owned());
     cluster.restart(0).await.unwrap();
     fill_lobby(&cluster, 0, 1).await;
+    let mistyped = format!("app publsh {NEW_API_TOKEN}\n");
+    let mistyped = spec.document.clone().file("api_token_file", &mistyped);
+    mistyped.write(&folder).unwrap();
+    let rejected = ("roomcast_file_refused", &[r#"key="document""#][..]);
+    wait_value(&cluster, &[0], rejected, 1.0).await;
+    let bearer = format!("Bearer {API_TOKEN}");
+    eventually(LIMIT, POLL, || async {
+        let header = ("authorization", bearer.as_str());
+        let problems = http::get_with_header(cluster.api(0), "/v1/problems", header).await;
+        let problems = problems.unwrap().body;
+        ensure(problems.contains("FileRefused"), problems)
+    })
+    .await;
     with_keys(&cluster, &[NEW_KEY]).write(&folder).unwrap();
     wait_value(&cluster, &[0], ("roomcast_document_version", &[]), 2.0).await;
+    wait_value(&cluster, &[0], rejected, 0.0).await;
 
     cluster.nodes[0].kill9().unwrap();
     cluster.nodes[0].args_mut().pop();
@@ -113,7 +127,8 @@ async fn a_restored_cluster_admits_nobody_until_apply_so_a_removed_token_does_no
 
     // The first document of a restored cluster has events to lose.
     let current = spec(3).document.setting("retention_count", "5");
-    apply_exits(&cluster, &current, &["--yes"], 3).await;
+    let preview = apply_exits(&cluster, &current, &["--yes"], 3).await;
+    assert_has(&preview, &[r#"+ API token "app""#, r#""lobby" is added"#]);
     cluster.wait_all_ready().await.unwrap();
     assert_eq!(read_lobby(&cluster, 2, NEW_API_TOKEN).await.status, 401);
     wait_lobby(&cluster, 20, 20).await;

@@ -7,7 +7,7 @@ use roomcast_types::units::show_duration;
 use serde::{Deserialize, Serialize};
 
 use super::Document;
-use crate::config::{CorsOrigins, Principal, Scope};
+use crate::config::{CorsOrigins, Permissions, Principal, Scope};
 
 /// The most lines of one kind. A document can have thousands of tokens or customers.
 const LINES_MAX: usize = 50;
@@ -58,6 +58,15 @@ impl Document {
             lines.push("the webhook secrets change".to_owned());
         }
         lines.extend(shortened(self.policy.changed_lines(&new.policy)));
+        lines
+    }
+
+    /// Lists what this document brings to a cluster that has none.
+    pub(crate) fn contents(&self) -> Vec<String> {
+        let mut lines = shortened(self.facts().iter().map(|it| format!("+ {it}")).collect());
+        lines.extend(shortened(
+            Permissions::default().changed_lines(&self.policy),
+        ));
         lines
     }
 

@@ -72,7 +72,7 @@ fn read_key(sources: &mut Sources, name: &str, value: &Value, origin: Origin) {
         Some((key, Ok(text))) => return sources.insert(key, text, origin),
         Some((_, Err(invalid))) => invalid,
         None if ["cluster", "engine"].contains(&name) => {
-            let expected = "its keys without this header, above the first table";
+            let expected = "its keys above the first table, and its subtables without this prefix";
             ("is not a table of the document".into(), expected.into())
         }
         None => match removed::replacement(name).filter(|_| !name.contains('-')) {
