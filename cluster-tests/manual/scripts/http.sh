@@ -86,7 +86,9 @@ grep -P '"hash":"[0-9a-f]{32}"' "$OUTPUT"
 stop_dev
 dev --nodes 1 --data-dir one --document cluster.toml
 await_ready 3001
-test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401
+# The node has its stored document until the new one is applied.
+needs_token() { test "$(curl -s -o /dev/null -w '%{http_code}' $api/v1/rooms)" = 401; }
+eventually needs_token
 
 ### drained
 await_text '{"ok":true,"rooms":[]'

@@ -195,7 +195,7 @@ fn a_false_placeholder_next_to_an_attachment_is_sent_as_null() {
 
 #[tokio::test]
 async fn without_tokens_a_proxy_cannot_pass_commands_on() {
-    let cluster = Cluster::start(&ClusterSpec::new(2).production())
+    let cluster = Cluster::start(&ClusterSpec::new(2).production().setting("retention", "1h"))
         .await
         .unwrap();
     let api = cluster.addrs[0].api;

@@ -60,7 +60,7 @@ async fn check_passes_on_both_transports_and_loses_nothing_when_a_node_is_killed
 
 #[tokio::test]
 async fn check_distinguishes_a_rejected_connect_from_an_unreachable_cluster() {
-    let spec = ClusterSpec::new(1).production();
+    let spec = ClusterSpec::new(1).production().setting("retention", "1h");
     let cluster = Cluster::start(&spec).await.unwrap();
     cluster.wait_all_ready().await.unwrap();
     let node = cluster.clients()[0];

@@ -294,7 +294,7 @@ async fn status_metrics_and_health_endpoints_respond_as_documented() {
 
 #[tokio::test]
 async fn production_mode_opens_nothing() {
-    let spec = ClusterSpec::new(1).production();
+    let spec = ClusterSpec::new(1).production().setting("retention", "1h");
     let cluster = Cluster::start(&spec).await.unwrap();
     let mut wire = Wire::connect(cluster.addrs[0].client, "").await.unwrap();
     let connected = wire.connect_namespace("/", &json!({})).await.unwrap();

@@ -89,7 +89,9 @@ impl Hub {
                 && let Some(pattern) = patterns.max_by_key(|it| it.closeness())
             {
                 let name = pattern.as_str();
-                let what = format!("clients of {name} reconnect, and move from {from} to {to}");
+                let what = format!(
+                    "clients of {name} reconnect, and move with their rooms from {from} to {to}"
+                );
                 losses.add(what, "connected session", 1);
             }
         }

@@ -214,7 +214,8 @@ impl Service {
             if opened.digest != bundle.digest() {
                 let (counted, uncounted) = propagation::losses(self, bundle).await;
                 losses.extend(counted.lines());
-                changes.extend(uncounted);
+                // Such a node may have sessions that lose something, so the operator must agree.
+                losses.extend(uncounted);
             }
         } else {
             changes.extend(plan.document.contents());

@@ -2,7 +2,7 @@
 //!
 //! A watcher applies at its start, after each change of its files, and whenever the cluster has no
 //! document. It yields to another writer, so an old watcher cannot undo its successor, and a manual
-//! repair stays.
+//! repair stays. That also holds after a restore, when its files may still have a removed token.
 
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ use crate::config::{Bundle, Document, DocumentSource, Mode};
 
 /// How often the files and the cluster's version are read.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How long changed files must stay the same. An editor or `cp` writes 4 MiB much faster.
+const WRITE_PAUSE: Duration = Duration::from_millis(500);
 /// The most attempts with an unknown outcome that a watcher recognizes as its own.
 const ATTEMPTS_MAX: usize = 16;
 
@@ -32,6 +34,8 @@ pub(crate) struct Watcher {
     confirmed: Option<u64>,
     /// The digests of that version, and of the later attempts.
     own: Vec<Vec<u8>>,
+    /// The version of another writer, if that was the last one that this watcher has seen.
+    foreign: Option<u64>,
     state: watch::Sender<Result<u64, String>>,
 }
 
@@ -51,6 +55,7 @@ impl Watcher {
             confirms,
             confirmed: None,
             own: Vec::new(),
+            foreign: None,
             state: watch::Sender::new(Err("the document is being applied".to_owned())),
         }
     }
@@ -87,17 +92,21 @@ impl Watcher {
         self.creates = false;
         let digest = bundle.digest();
         if let (Some(theirs), Some(version)) = (&current.digest, self.confirmed) {
+            let is_own = *theirs == digest || self.own.contains(theirs);
+            self.foreign = (!is_own).then_some(current.version);
             if *theirs == digest && version == current.version && current.has_callers_secret {
                 return Ok(version);
             }
-            if *theirs != digest && !self.own.contains(theirs) {
-                return Err(DocumentError::Invalid(format!(
-                    "another writer has applied version {}; restart this one to replace it",
-                    current.version
-                )));
-            }
+        }
+        if let Some(version) = self.foreign {
+            return Err(DocumentError::Invalid(format!(
+                "another writer has applied version {version}; restart this one to replace it"
+            )));
         }
         if !self.own.contains(&digest) {
+            if current.digest.is_some_and(|theirs| theirs != digest) {
+                self.announce(&bundle).await?;
+            }
             self.own.truncate(ATTEMPTS_MAX);
             self.own.push(digest.clone());
         }
@@ -111,6 +120,27 @@ impl Watcher {
         }
         (self.confirmed, self.own) = (Some(applied.version), vec![digest]);
         Ok(applied.version)
+    }
+
+    /// Logs what a replacement changes. Fails if its files are still being written, because the
+    /// first half of a document is often valid.
+    async fn announce(&self, bundle: &Bundle) -> Result<(), DocumentError> {
+        let preview = self.operator.preview(bundle).await?;
+        // At a start, the stored document should serve no longer than necessary.
+        if self.confirmed.is_some() {
+            sleep(WRITE_PAUSE).await;
+        }
+        if self.read().await?.digest() != bundle.digest() {
+            let reason = "the document's files are still changing";
+            return Err(DocumentError::Unavailable(reason.to_owned()));
+        }
+        for change in preview.changes {
+            tracing::info!(change, "applying a change");
+        }
+        for loss in preview.losses {
+            tracing::warn!(loss, "applying a change that withdraws something");
+        }
+        Ok(())
     }
 
     /// A document that is new is validated here, so that its errors name the file.

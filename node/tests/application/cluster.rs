@@ -52,7 +52,10 @@ impl Cluster {
             starting.push(building.start());
             dirs.push(dir);
         }
-        let (started, ()) = tokio::join!(timeout(LIMIT, join_all(starting)), create(seeds, ""));
+        let (started, ()) = tokio::join!(
+            timeout(LIMIT, join_all(starting)),
+            create(seeds, "retention = '1h'")
+        );
         let started = started.expect("they bootstrap a cluster");
         let servers: Vec<Server> = started.into_iter().map(|s| s.expect("it starts")).collect();
         for server in &servers {

@@ -271,7 +271,7 @@ async fn rooms_are_told_what_concerns_them(nodes: &Nodes, start: Offset) {
 
 #[tokio::test]
 async fn every_node_streams_the_same_records_once_and_resumes_from_any_offset() {
-    let nodes = Nodes::start("").await;
+    let nodes = Nodes::start("retention = '1h'").await;
     let everything = FollowOptions::default();
     let mut follow = nodes.follow(0, &everything);
     let start = mark(&mut follow).await;

@@ -105,8 +105,8 @@ async fn a_withdrawn_owner_loses_its_stream_and_its_clients_go_to_the_new_owner(
 
     let losses = [
         r#"backend "test" loses /a: 1 open stream"#,
-        "clients of /a reconnect, and move from the backends of \"shop\" to the backends of \
-         \"games\": 1 connected session",
+        "clients of /a reconnect, and move with their rooms from the backends of \"shop\" \
+         to the backends of \"games\": 1 connected session",
     ];
     assert_eq!(node.apply(&document("'/a' = 'games'")).await, losses);
     assert_eq!(client.next_or_end().await, None);

@@ -673,7 +673,8 @@ async fn clients_reconnect_when_their_namespace_gains_changes_or_loses_its_webho
             Some((_, addr)) => format!("the webhook http://{addr}/hooks"),
             None => "the built-in handler".to_owned(),
         };
-        let loss = format!("clients of /app* reconnect, and move from {from} to {to}");
+        let loss =
+            format!("clients of /app* reconnect, and move with their rooms from {from} to {to}");
         assert_eq!(node.apply(&text).await, [loss + ": 1 connected session"]);
         assert_eq!(client.next_or_end().await, None);
         (client, from) = (connected().await, to);

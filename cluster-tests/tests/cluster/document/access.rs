@@ -152,7 +152,7 @@ async fn a_loss_is_counted_on_all_nodes_and_needs_consent() {
 
 #[tokio::test]
 async fn connects_to_an_unserved_namespace_are_counted_and_logged() {
-    let cluster = start(&ClusterSpec::new(1).production()).await;
+    let cluster = start(&ClusterSpec::new(1).production().setting("retention", "1h")).await;
     for _ in 0..12 {
         let response = admission(&cluster, 0, "/support", &json!({})).await;
         assert_eq!(response, Admission::Rejected);

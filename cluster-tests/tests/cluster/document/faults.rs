@@ -39,6 +39,16 @@ async fn of_two_applies_that_previewed_one_version_only_one_commits() {
 }
 
 #[tokio::test]
+async fn apply_asks_if_it_cannot_count_the_sessions_of_a_node() {
+    // The frozen node must still have its lease when the command asks it.
+    let cluster = start(&spec(1).gateways(1).setting("lease", "1m")).await;
+    let _user = lobby_member(&cluster, 1).await;
+    cluster.nodes[1].pause().unwrap();
+    let output = apply_exits(&cluster, &with_keys(&cluster, &[NEW_KEY]), &[], 1).await;
+    assert_has(&output, &["is not counted", "nothing was changed"]);
+}
+
+#[tokio::test]
 async fn apply_succeeds_right_after_the_leader_or_the_first_seed_is_killed() {
     let mut cluster = start(&spec(3)).await;
     for (keys, kills_leader) in [([NEW_KEY, SECRET], true), ([SECRET, NEW_KEY], false)] {

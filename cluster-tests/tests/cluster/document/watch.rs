@@ -74,6 +74,10 @@ async fn a_watcher_creates_the_cluster_follows_its_files_and_reports_an_invalid_
     watcher.edit(&rotated);
     wait_version(&cluster, 2).await;
     assert_eq!(key_at(&cluster, 2, SECRET).await, Admission::Rejected);
+    assert_has(
+        &watcher.process.tail(),
+        &["withdraws", "1 connected session"],
+    );
 
     watcher.edit(&rotated.clone().setting("retention", "ten"));
     watcher.wait(503, "retention").await;
@@ -139,6 +143,24 @@ async fn a_watcher_yields_to_another_writer_until_it_restarts() {
     watcher.process.restart().unwrap();
     watcher.wait(200, "").await;
     assert_eq!(key_at(&cluster, 0, SECRET).await, Admission::Admitted);
+}
+
+#[tokio::test]
+async fn a_watcher_that_has_yielded_revives_no_key_after_a_restore() {
+    let mut cluster = start(&spec(1)).await;
+    let watcher = Watcher::start(&cluster, &[]);
+    watcher.wait(200, "").await;
+    let rotated = with_keys(&cluster, &[NEW_KEY]);
+    cluster.apply(&rotated).await.unwrap();
+    watcher.wait(503, "another").await;
+    let backup = cluster.folder().join("backup");
+    operate(&cluster, 0, &["backup", "--to", backup.to_str().unwrap()]).await;
+
+    start_restored(&mut cluster, 1, &backup).await;
+    wait_value(&cluster, &[0], ("roomcast_lease_held", &[]), 2.0).await;
+    sleep(OBSERVED).await;
+    watcher.wait(503, "another").await;
+    assert_admits_nobody(&cluster, 0).await;
 }
 
 #[tokio::test]

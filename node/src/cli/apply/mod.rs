@@ -121,7 +121,12 @@ async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<Exit
     loop {
         let deadline = Instant::now() + args.timeout;
         await_cluster(args, operator, deadline).await?;
-        let preview = retry(deadline, async || operator.preview(bundle).await).await?;
+        let preview = match retry(deadline, async || operator.preview(bundle).await).await {
+            Err(DocumentError::Unavailable(reason)) => {
+                return Err(format!("nothing was changed: {reason}").into());
+            }
+            preview => preview?,
+        };
         print(&describe(&preview, args.confirm))?;
         if args.dry_run {
             return Ok(ExitCode::SUCCESS);

@@ -6,7 +6,7 @@ use toml::{Table, Value};
 use super::Bundle;
 use crate::config::error::{ConfigError, Origin};
 use crate::config::sources::{Sources, suggestion, text_for};
-use crate::config::{Key, Permissions, Section, removed};
+use crate::config::{Key, Mode, Permissions, Section, removed};
 
 const AT_THE_TOP: &str = "this key at the top of the document, above the first table";
 
@@ -44,6 +44,16 @@ pub(super) fn collect(bundle: &Bundle) -> Sources {
         }
     }
     sources
+}
+
+/// A failed command or a full disk leaves an empty file, which must not lock out all clients.
+pub(super) fn emptiness_error(bundle: &Bundle) -> Option<ConfigError> {
+    let is_empty = toml::from_str(&bundle.text).is_ok_and(|it: Table| it.is_empty());
+    (is_empty && bundle.mode() == Mode::Production).then(|| {
+        let origin = Origin::File(bundle.path().to_owned());
+        let expected = "at least one key or table, in production mode";
+        line_error("the document", origin, "is empty".to_owned(), expected)
+    })
 }
 
 /// The policy's messages name their lines.

@@ -76,6 +76,7 @@ impl Document {
                 (is_valid && document.admits_no_client()).then(|| problem.to_owned())
             });
             let error = problem.map(|problem| lines::policy_error(bundle, problem));
+            let error = error.or_else(|| lines::emptiness_error(bundle));
             reader.sources.errors.extend(error);
             document
         })

@@ -19,6 +19,17 @@ fn errors(text: &str) -> String {
 }
 
 #[test]
+fn an_empty_document_is_rejected_in_production_but_still_read_if_it_is_stored() {
+    for text in ["", "\n# retention = '1h'\n"] {
+        let empty = bundle(Mode::Production, text, &[]);
+        let errors = Document::check(&empty).unwrap_err().to_string();
+        assert!(errors.contains("is empty"), "{errors}");
+        Document::read(&empty).unwrap();
+        Document::of(Mode::Development, text, &[]);
+    }
+}
+
+#[test]
 fn each_error_names_its_line() {
     for (text, words) in [
         ("\n\nlease = ", "(the document, line 3) is not valid TOML"),
