@@ -18,7 +18,7 @@ groups = 1
 END
   start $n
 done
-touch cluster.toml
+echo 'retention = "1h"' > cluster.toml
 roomcast apply --config node1.toml --create
 for n in 1 2 3; do ready $n; eventually status_matches $n "$three_voters"; done
 older=$(status_matches 1 .cluster_id)

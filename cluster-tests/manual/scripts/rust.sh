@@ -1,7 +1,8 @@
 # Hidden set-up and assertions for docs/guides/rust.md.
 
 ### start
-"$RUST_EXAMPLES/minimal" --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 --document /dev/null --create 2> node.log &
+echo 'retention = "1h"' > cluster.toml
+"$RUST_EXAMPLES/minimal" --node-id 1 --data-dir data --initial-cluster 1=127.0.0.1:5000 --document cluster.toml --create 2> node.log &
 await_ready 3000
 cat > client.mjs <<'END'
 import assert from "node:assert";

@@ -10,7 +10,20 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from .api import Api, api_of, wait_retained
-from .cluster import CREATE, FOLDER, NAME, OBJECTS, POLICY, QUICK, READY, RELEASE, WATCHER, Cluster, Failed, require
+from .cluster import (
+    CREATE,
+    FOLDER,
+    NAME,
+    OBJECTS,
+    POLICY,
+    QUICK,
+    READY,
+    RELEASE,
+    WATCHER,
+    Cluster,
+    Failed,
+    require,
+)
 
 CHECKS = f"-lapp.kubernetes.io/name={NAME}-check"
 
