@@ -76,9 +76,10 @@ impl Documents {
     pub(crate) fn new(config: &ServeConfig) -> Arc<Self> {
         let cluster = Arc::new(OnceLock::<Weak<Cluster>>::new());
         let joined = Arc::clone(&cluster);
-        let has_lease = move || {
-            let cluster = joined.get().and_then(Weak::upgrade);
-            cluster.is_some_and(|cluster| cluster.groups()[0].holds_lease())
+        let has_lease = move || match joined.get().and_then(Weak::upgrade) {
+            Some(cluster) if cluster.groups()[0].holds_lease() => Ok(()),
+            cluster => Err((cluster.and_then(|it| it.ready().err()))
+                .unwrap_or_else(|| "this node has no lease".to_owned())),
         };
         let secret = config.tls.secret.clone();
         Arc::new(Self {

@@ -233,12 +233,14 @@ impl ApiAccess {
                 "authorization is missing; expected: Bearer and a token from the document's \
                  api_token_file",
             )),
-            (Some(_), _) if !has_lease && !rule.works_without_lease(request) => Err(no_lease()),
+            (Some(_), _) if !has_lease && !rule.works_without_lease(request) => {
+                Err(no_lease(&self.live))
+            }
             (Some(_), _) => match token.and_then(|it| Some((current.principal(it)?, it))) {
                 Some((principal, token)) => check_scopes(principal, request, rule)
                     .map(|()| Credential::Token(Arc::clone(principal), token.to_owned())),
                 // A newer document may have the token.
-                None if !has_lease => Err(no_lease()),
+                None if !has_lease => Err(no_lease(&self.live)),
                 None => Err(unknown("the API token is not known to this node")),
             },
             (None, Tokenless::Open(sites)) => {
@@ -246,7 +248,7 @@ impl ApiAccess {
                 checked.map_err(closed)?;
                 match has_lease || !rule.is_application() {
                     true => Ok(Credential::Anonymous),
-                    false => Err(no_lease()),
+                    false => Err(no_lease(&self.live)),
                 }
             }
             // A token may belong to the document that this node is waiting for.
@@ -311,7 +313,9 @@ fn unknown(message: &'static str) -> Refusal {
     messages::unauthenticated(message)
 }
 
-fn no_lease() -> Refusal {
-    let message = "this node has no quorum, so it cannot tell whether the caller still has access";
+fn no_lease(live: &LiveDocument) -> Refusal {
+    let reason = live.why_outdated().map(|it| format!(": {it}"));
+    let reason = reason.unwrap_or_default();
+    let message = format!("this node cannot tell whether the caller still has access{reason}");
     Refusal::new(Code::Unavailable, message)
 }

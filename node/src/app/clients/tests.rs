@@ -53,7 +53,12 @@ impl Served {
         config.observing.admin_ui = Some("/admin".to_owned());
         let has_lease = Arc::new(AtomicBool::new(true));
         let lease = Arc::clone(&has_lease);
-        let live = LiveDocument::gated(move || lease.load(Ordering::Relaxed));
+        let live = LiveDocument::gated(move || {
+            lease
+                .load(Ordering::Relaxed)
+                .then_some(())
+                .ok_or_else(String::new)
+        });
         let clients = ClientAccess::new(&config, live, 1 << 30);
         let builtin = match mode {
             Mode::Production => Pubsub::for_production(clients.authorizer()),

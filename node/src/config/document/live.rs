@@ -8,12 +8,15 @@ use tokio::sync::watch;
 
 use super::Document;
 
+/// Fails, with the reason, unless this node would have learned of a newer version.
+type Gate = dyn Fn() -> Result<(), String> + Send + Sync;
+
 /// A handle to the current document. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct LiveDocument {
     current: watch::Sender<Option<Arc<Document>>>,
-    /// Whether this node would have learned of a newer version. Without it, that always holds.
-    is_current: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
+    /// Without it, the document is always current.
+    gate: Option<Arc<Gate>>,
 }
 
 impl fmt::Debug for LiveDocument {
@@ -23,11 +26,11 @@ impl fmt::Debug for LiveDocument {
 }
 
 impl LiveDocument {
-    /// A handle without a document, which admits no client while `is_current` is false.
-    pub(crate) fn gated(is_current: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+    /// A handle without a document, which admits no client while `gate` fails.
+    pub(crate) fn gated(gate: impl Fn() -> Result<(), String> + Send + Sync + 'static) -> Self {
         Self {
             current: watch::Sender::default(),
-            is_current: Some(Arc::new(is_current)),
+            gate: Some(Arc::new(gate)),
         }
     }
 
@@ -47,9 +50,13 @@ impl LiveDocument {
     /// Like [`Self::get`], but `None` if a newer version may have withdrawn what this one allows.
     pub(crate) fn for_admission(&self) -> Option<Arc<Document>> {
         // In this order, because a node loads the document before it gains its lease.
-        let is_current = self.is_current.as_ref().is_none_or(|check| check())
-            || is_planted("stale-document-admits");
+        let is_current = self.why_outdated().is_none() || is_planted("stale-document-admits");
         is_current.then(|| self.get())?
+    }
+
+    /// Why this node may have missed a newer version, if it may.
+    pub(crate) fn why_outdated(&self) -> Option<String> {
+        self.gate.as_ref()?().err()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Arc<Document>>> {

@@ -41,7 +41,8 @@ impl Port {
     fn new(mode: Mode) -> Self {
         let has_lease = Arc::new(AtomicBool::new(true));
         let lease = Arc::clone(&has_lease);
-        let live = LiveDocument::gated(move || lease.load(Relaxed));
+        let live =
+            LiveDocument::gated(move || lease.load(Relaxed).then_some(()).ok_or_else(String::new));
         let mut config = ServeConfig::defaults();
         config.mode = mode;
         config.tls.secret = Some(SECRETS.join(",").parse().unwrap());
