@@ -62,6 +62,7 @@
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty during a restore or a recovery. */}}
 {{- define "roomcast.isRepair" -}}
 {{- if or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled }}true{{ end -}}
 {{- end -}}

@@ -196,7 +196,7 @@ disk finds an existing cluster at any scale. The list does not depend on the sca
 {{- if and (.Values.restore).enabled (.Values.recover).enabled -}}
 {{- fail "restore.enabled: cannot be combined with recover.enabled" -}}
 {{- end -}}
-{{- if and (or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled) (ne .Values.core.membership "seeds") -}}
+{{- if and (include "roomcast.isRepair" .) (ne .Values.core.membership "seeds") -}}
 {{- fail "core.membership: restore and recover need `seeds`, because the other pods join the restored node" -}}
 {{- end -}}
 {{- if and (.Values.restore).enabled .Values.updateStrategy.partition -}}

@@ -209,7 +209,7 @@ The init container that keeps a node stopped for a restore or a recovery, as a l
 this node alone, so `roomcast restore` and `roomcast recover` need no further flags in it.
 */}}
 {{- define "roomcast.repair" -}}
-{{- if and (ne (default "node" .Component) "gateway") (or (.Values.restore).enabled (.Values.restore).backup (.Values.recover).enabled) -}}
+{{- if and (ne (default "node" .Component) "gateway") (include "roomcast.isRepair" .) -}}
 {{- $address := printf "$(POD_NAME)%s" (include "roomcast.peerSuffix" .) -}}
 {{- if (.Values.recover).enabled -}}
 - name: recover
