@@ -71,7 +71,7 @@ fn with<'a>(more: Pairs<'a>) -> Vec<(&'static str, &'a str)> {
 
 /// Checks a production document. Its paths are relative to the crate's folder.
 fn document_text(text: &str) -> Result<Document, ConfigErrors> {
-    Document::check(&DocumentSource::Text(text.to_owned()).read(Mode::Production)?)
+    Document::check_unless_empty(&DocumentSource::Text(text.to_owned()).read(Mode::Production)?)
 }
 
 /// Checks a document with a line for each key.

@@ -101,7 +101,7 @@ fn an_empty_disk_waits_and_a_relative_directory_is_found_from_anywhere() {
     }
     let text = "node_id = 1\ndata_dir = 'data'\ndocument = 'cluster.toml'\n";
     fs::write(conf.join("node.toml"), text).unwrap();
-    fs::write(conf.join("cluster.toml"), "").unwrap();
+    fs::write(conf.join("cluster.toml"), "retention = '1h'").unwrap();
     let line = |more: &str| format!("roomcast serve --initial-cluster 1=127.0.0.1:5000 {more}");
 
     let node = Node::spawn(dir.path(), &line("--config conf/node.toml"), &[]);

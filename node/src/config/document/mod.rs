@@ -85,7 +85,16 @@ impl Document {
     /// A document from a text and its files.
     #[cfg(test)]
     pub(crate) fn of(mode: Mode, text: &str, files: &[(&str, &str)]) -> Self {
-        Self::check(&tests::bundle(mode, text, files)).unwrap()
+        Self::check_unless_empty(&tests::bundle(mode, text, files)).unwrap()
+    }
+
+    /// Tests of the defaults need the empty document, which `apply` rejects in production.
+    #[cfg(test)]
+    pub(super) fn check_unless_empty(bundle: &Bundle) -> Result<Self, ConfigErrors> {
+        match lines::emptiness_error(bundle) {
+            Some(_) => Self::read(bundle),
+            None => Self::check(bundle),
+        }
     }
 
     /// The settings of a new cluster, until its first document.
