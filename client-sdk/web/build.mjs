@@ -6,7 +6,7 @@ import { build } from "esbuild";
 
 const BUNDLE = "dist/roomcast.min.js";
 /** About the size of `socket.io-client`. The limit catches a dependency that is bundled by mistake. */
-const GZIPPED_BYTES_MAX = 15_600;
+const GZIPPED_BYTES_MAX = 16_500;
 
 rmSync("dist", { recursive: true, force: true });
 execFileSync(process.execPath, ["node_modules/typescript/bin/tsc"], { stdio: "inherit" });

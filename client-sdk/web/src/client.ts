@@ -28,7 +28,8 @@ export class Client<Events = AnyEvents, Data = unknown, Status = unknown> {
   #status?: Scope;
 
   /** The path of `url` is the namespace, as in Socket.IO. */
-  constructor(url: string, options: ClientOptions<Events, Data> = {}) {
+  constructor(url: string | URL, options: ClientOptions<Events, Data> = {}) {
+    if (url instanceof URL) url = url.href;
     checkText("url", url);
     checkOptions(options);
     checkCount("timeout", options.timeout ?? 1, 1);

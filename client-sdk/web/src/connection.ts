@@ -10,7 +10,6 @@ import { Withdrawal } from "./withdrawal.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
 const STABLE_MS = 5000;
-const SILENCE_MS = 10_000;
 /** After this many failed attempts without any session, the address is probably wrong. */
 const ATTEMPTS_REPORTED = 3;
 /** The node's limit. Further rooms need a `join`. */
@@ -62,7 +61,7 @@ export class Connection {
   /** The socket ID in the client's state. */
   #shownId?: string;
   #clockSkew = 0;
-  #silenceMs = SILENCE_MS;
+  #silentChecksMax = 1;
   #prefersPolling = false;
   #renewal?: Scope;
   /** The latest request for a token with other claims. */
@@ -245,7 +244,18 @@ export class Connection {
     const auth = { recovery: true, ...this.options.auth, ...(token && { token }), ...(pid && { pid, offset: this.#offset }), meta: true };
     return this.scope.wait((_, scope) => {
       const sendAuth = (send: (auth: object) => void) => send(this.#withRooms(link, auth));
-      const options = { url: this.url, socket: this.options.socket, auth: sendAuth, silenceMs: this.#silenceMs, prefersPolling: this.#prefersPolling };
+      const options = {
+        url: this.url,
+        socket: this.options.socket,
+        auth: sendAuth,
+        prefersPolling: this.#prefersPolling,
+        silentChecksMax: () => this.#silentChecksMax,
+        // The precautions after lost links end with their cause.
+        healthy: () => {
+          this.#silentChecksMax = 1;
+          this.pageEvents = Infinity;
+        },
+      };
       const link: Link = new Link(scope, options, (entry) => this.#receive(link, entry));
       this.log?.(`connecting to ${this.#address} with ${link.isPolling ? "long-polling" : "WebSocket"}`);
       scope.onEnd((error) => {
@@ -255,7 +265,7 @@ export class Connection {
         if (error.code === "unavailable") this.#prefersPolling = this.link ? link.isPolling : !link.isPolling;
         this.link = undefined;
         // On a slow network, one large packet looks like silence. Socket.IO's ping timeout still applies.
-        if (error.message === SILENT) this.#silenceMs *= 2;
+        if (error.message === SILENT) this.#silentChecksMax *= 2;
         if (hasCode(error, "unavailable", "token_expired") && error !== RECHECK) this.#showOffline(error);
       });
     });

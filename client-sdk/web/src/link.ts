@@ -8,6 +8,8 @@ import { type Entry, toEntry } from "./wire.js";
 export const SILENT = "the server does not respond";
 /** A WebSocket that has not opened in this time is probably held by a proxy. The next attempt uses long-polling. */
 const WEBSOCKET_OPEN_MS = 4000;
+/** The interval of the checks for silence. A node responds within five seconds, even without a leader. */
+const CHECK_MS = 10_000;
 /** An upper bound for the packet's type and acknowledgement ID. */
 const HEADER_BYTES = 16;
 
@@ -15,8 +17,10 @@ export interface LinkOptions {
   url: string;
   socket: ClientOptions["socket"];
   auth: Socket["auth"];
-  /** The link ends if nothing arrives for this time, or up to twice as long, while the server owes a response. */
-  silenceMs: number;
+  /** The link ends if nothing arrives between this many checks and the next one, while the server owes a response. */
+  silentChecksMax: () => number;
+  /** Runs when two checks in a row have found neither silence nor an unfinished read, which a lost link would start again. */
+  healthy: () => void;
   /** Whether to try long-polling first, unless the application has chosen the transports. */
   prefersPolling: boolean;
 }
@@ -32,12 +36,16 @@ function describe({ message, description }: Error & { description?: unknown }): 
  * Each link has its own socket. A socket that reconnects would carry buffered requests and events into the next connection.
  */
 export class Link {
+  /** The time that the latest response has taken. */
+  roundTripMs = 0;
   readonly #socket: Socket;
   #bytesMax = Infinity;
   #pending = 0;
-  #isSilent = false;
+  /** The pending requests other than publishes. */
+  #reads = 0;
+  #silentChecks = 0;
 
-  constructor(readonly scope: Scope, { url, socket: options, auth, silenceMs, prefersPolling }: LinkOptions, receive: (entry: Entry) => void) {
+  constructor(readonly scope: Scope, { url, socket: options, auth, silentChecksMax, healthy, prefersPolling }: LinkOptions, receive: (entry: Entry) => void) {
     checkInternals(url, options?.parser);
     const transports = prefersPolling ? ["polling", "websocket"] : ["websocket", "polling"];
     const own = { auth, autoConnect: true, forceNew: true, reconnection: false };
@@ -45,13 +53,19 @@ export class Link {
     const lose = (message: string) => scope.end(new RoomcastError("unavailable", message));
     const disconnect = () => sendDisconnect(socket);
     let hasSession = false;
+    let openedAt = 0;
+    let healthyChecks = 0;
 
     setParserLimits(socket, options?.parser);
-    socket.io.engine.once("handshake", ({ maxPayload }) => (this.#bytesMax = maxPayload - url.length - HEADER_BYTES));
+    socket.io.engine.once("handshake", ({ maxPayload }) => {
+      this.#bytesMax = maxPayload - url.length - HEADER_BYTES;
+      openedAt = performance.now();
+    });
     // The socket would wait for its timeout if the transport closes before the handshake.
     socket.io.engine.once("close", (reason) => queueMicrotask(() => lose(reason)));
     socket.onAny((name: string, ...args: unknown[]) => {
-      this.#isSilent = false;
+      this.#silentChecks = 0;
+      if (!hasSession) this.roundTripMs = performance.now() - openedAt;
       hasSession = true;
       if (!scope.reason) receive(toEntry(name, args));
     });
@@ -67,9 +81,11 @@ export class Link {
       scope.after(WEBSOCKET_OPEN_MS, () => socket.io.engine.readyState === "opening" && !this.isPolling && lose("the WebSocket did not open"));
     }
     const watchdog = setInterval(() => {
-      if (this.#isSilent) lose(SILENT);
-      this.#isSilent = this.#pending > 0 || !hasSession;
-    }, silenceMs);
+      if (this.#silentChecks >= silentChecksMax()) return lose(SILENT);
+      if (this.#silentChecks || this.#reads) healthyChecks = 0;
+      else if (++healthyChecks > 1) healthy();
+      if (this.#pending || !hasSession) this.#silentChecks++;
+    }, CHECK_MS);
     scope.onEnd(({ code }) => {
       clearInterval(watchdog);
       // A closing transport sends no DISCONNECT packet, so the session stays recoverable.
@@ -96,10 +112,15 @@ export class Link {
 
   /** Sends a request. Only the built-in handler is known to respond, so other requests are not `watched`. */
   send(name: string, args: unknown[], acknowledged: (reply: unknown) => void, watched = true): void {
+    const isRead = watched && name !== "publish";
+    const sentAt = performance.now();
     this.#pending += +watched;
+    this.#reads += +isRead;
     this.#socket.emit(name, ...args, (reply: unknown) => {
       this.#pending -= +watched;
-      this.#isSilent = false;
+      this.#reads -= +isRead;
+      this.#silentChecks = 0;
+      if (watched) this.roundTripMs = performance.now() - sentAt;
       if (!this.scope.reason) acknowledged(reply);
     });
   }

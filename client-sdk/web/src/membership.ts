@@ -10,6 +10,8 @@ import { Withdrawal } from "./withdrawal.js";
 /** A node accepts a token for 30 seconds after `exp`. The rest is a margin for the estimate of its clock. */
 const LEEWAY_MS = 25_000;
 const RENEWAL_MS_MIN = 500;
+/** How long publishes wait for a join that cannot grant their permission. A join that outlasts an election has a problem of its own. */
+const JOIN_WAIT_MS = 10_000;
 
 interface Skipped {
   rooms: string[];
@@ -59,6 +61,10 @@ export class Membership {
   readonly #deadlines = new Map<string, number>();
   /** The rooms whose denial or removal has ended or paused the membership. */
   #denied: string[] = [];
+  /** Whether the pending join has taken `JOIN_WAIT_MS`. */
+  #isOverdue = false;
+  /** The rooms that the pending join enters with a room token. */
+  readonly #tokenRooms = new Set<string>();
   /** Counts the server's requests for new tokens. */
   #renewalRequests = 0;
 
@@ -116,6 +122,10 @@ export class Membership {
     const unexpected = lost.filter((room) => this.isJoined && this.connection.now() < (this.#deadlines.get(room) ?? Infinity));
     const term = this.#nextTerm([]);
     this.observer.joining(unexpected);
+    term.after(JOIN_WAIT_MS, () => {
+      this.#isOverdue = true;
+      this.connection.wake();
+    });
     let pending = this.rooms.length;
     const acknowledged = ({ offset }: { offset: string }) => {
       if (--pending || term.reason) return;
@@ -146,9 +156,9 @@ export class Membership {
     }
   }
 
-  /** Whether no join is pending. */
-  get isSettled(): boolean {
-    return this.isJoined || this.#denied.length > 0;
+  /** Whether a publish to the room has no join to wait for. */
+  isSettled(room: string): boolean {
+    return this.isJoined || this.#denied.length > 0 || (this.#isOverdue && (!this.#tokenRooms.has(room) || this.#deadlines.has(room)));
   }
 
   /** Whether a publish to the room may depend on this membership's room token. */
@@ -180,7 +190,8 @@ export class Membership {
 
   #nextTerm(denied: string[]): Scope {
     this.term.end();
-    this.isJoined = false;
+    this.isJoined = this.#isOverdue = false;
+    this.#tokenRooms.clear();
     this.#denied = denied;
     this.#deadlines.clear();
     return (this.term = new Scope(this.scope));
@@ -222,6 +233,7 @@ export class Membership {
     } catch (error) {
       if (!hasCode(error, "forbidden")) throw error;
     }
+    this.#tokenRooms.add(room);
     /** Returns the token's deadline, or nothing if the room needs no room token. */
     const join = async (bypassCache: boolean) => {
       const token = await fetchToken(connection.options, term, connection.report, { room, bypassCache });
@@ -238,6 +250,7 @@ export class Membership {
         this.#deadlines.set(room, deadline);
         this.#allowed.delete(room);
         if (!isRenewal) joined(reply);
+        connection.wake();
       };
       await request(connection, term, "join", [room, { token: token.text }], { sending: () => this.#ownership.take(room), acknowledged });
       return deadline;
@@ -281,9 +294,9 @@ export class Memberships {
     if (this.connection.link && !membership.isJoined) membership.join();
   }
 
-  /** Whether no join of a room is pending. */
+  /** Whether a publish to the room has no join to wait for. */
   isSettled(room: string): boolean {
-    return [...(this.#byRoom.get(room) ?? [])].every(({ isSettled }) => isSettled);
+    return [...(this.#byRoom.get(room) ?? [])].every((membership) => membership.isSettled(room));
   }
 
   /** A leave ends the room token's permissions, so it waits for the publishes that are unfinished now. */

@@ -16,6 +16,8 @@ export const ignore = (): void => {};
 export class Scope {
   /** Why the scope has ended. */
   reason?: RoomcastError;
+  /** When a timeout ends the scope, on the clock of `performance.now`. */
+  deadline = Infinity;
   readonly #cleanups = new Set<(reason: RoomcastError) => void>();
 
   constructor(parent?: Scope) {

@@ -16,7 +16,7 @@ export interface Token {
 
 /** Throws for any other text, such as the error page of a proxy, which can be empty. */
 function parse(text: string): Token {
-  const payload = /^(?:Bearer )?[\w-]+\.([\w-]+)\.[\w-]+$/.exec(text)?.[1];
+  const payload = /^(?:Bearer +)?[\w-]+\.([\w-]+)\.[\w-]+$/i.exec(text)?.[1];
   if (!payload) throw new Error("the result is not a JWT");
   return { ...(JSON.parse(atob(payload.replaceAll("-", "+").replaceAll("_", "/"))) as Token), text };
 }

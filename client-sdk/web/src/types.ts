@@ -169,8 +169,8 @@ export interface Subscription<Events = AnyEvents, Data = unknown> {
 }
 
 export interface PublishOptions {
-  /** The idempotency key. The default is a random one. A key is valid for the cluster's `key_window`. */
-  key?: string;
+  /** The idempotency key. The default is a random one. A key is valid for the cluster's `key_window`. An integer stands for its digits. */
+  key?: string | number | bigint;
   /** The members of these rooms do not receive the event. The publisher still gets it from the history. */
   except?: readonly string[];
   /** Stops the retries. An attempt that was already sent may still succeed. */

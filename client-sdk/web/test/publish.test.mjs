@@ -1,6 +1,7 @@
 // Publishes, signals and calls, and what a publisher cannot forge. Development mode provides namespaces without a policy.
 import assert from "node:assert/strict";
 import { it } from "node:test";
+import { Client } from "@roomcast/client";
 import { becomes, codesOf, concurrently, failsWith, follow, NO_RECOVERY, range, startFixture, unique, until, watch } from "./fixture.mjs";
 
 const { cluster, user, history } = await startFixture({ mode: "development", flags: ["--publishes-per-identity", "20"], settings: { event_bytes_max: 100_000 } });
@@ -84,6 +85,21 @@ concurrently("publish", () => {
     assert.deepEqual(await client.publish(room, "n", 1, { key: "k" }), { id });
     await failsWith(client.publish(room, "n", 2, { key: "k" }), "key_reused");
     await becomes(() => events.map((event) => event.id), [id]);
+  });
+
+  it("takes an integer as a key, and rejects an invalid key without a connection", async (t) => {
+    const [ada, room] = [await user(t), unique()];
+    for (const key of [0, 0n, "0"]) await ada.client.publish(room, "n", 1, { key });
+    assert.deepEqual(await history(room), [1]);
+    await ada.offline(async () => {
+      for (const key of [1.5, NaN, 2 ** 53, false, "x".repeat(257)]) await failsWith(ada.client.publish(room, "n", 2, { key }), "invalid");
+    });
+  });
+
+  it("works with a URL object, and with a token whose scheme has lower case", async (t) => {
+    const client = new Client(new URL(cluster.nodes[0].url), { getToken: () => `bearer ${cluster.token({ sub: "ada" })}\n`, onError: assert.ifError });
+    t.after(() => client.close());
+    await client.publish(unique(), "n");
   });
 
   const circular = {};

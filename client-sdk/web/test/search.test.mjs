@@ -12,6 +12,7 @@
 // search/counter.mjs: a subscription whose rooms change, and its rules.
 // search/access.mjs: claims and room tokens that change, and the server's joins and leaves.
 // search/moderation.mjs: deletions.
+// search/load.mjs: publishes that continue through an outage, and their recovery.
 // search/direct.mjs: events for the whole namespace and for one socket.
 // search/eventually.mjs: the rules that may take time to become true.
 import assert from "node:assert/strict";
@@ -24,7 +25,8 @@ const PROGRAMS_DEFAULT = 80;
 /** A search of the default size fails if one of these never happened. */
 const REQUIRED = ["events", "gaps", "kills", "login renewals", "lost sessions", "older events", "recoveries", "room tokens", "signals", "stored starts",
   "sessions that start in rooms", "changes during a connect", "changed lists of rooms", "deletions", "subscriptions ended by forbidden",
-  "changes of room tokens", "publishes before leaving a room with a token", "direct events", "gaps in direct events", "subscriptions ended by a handler"];
+  "changes of room tokens", "publishes before leaving a room with a token", "direct events", "gaps in direct events", "subscriptions ended by a handler",
+  "outages under load beyond the timeout", "recoveries under load"];
 
 function setting(name, fallback) {
   const text = process.env[name];

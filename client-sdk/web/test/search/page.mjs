@@ -254,6 +254,7 @@ export class Page {
     });
     run.log(`${this.name} has published event ${publish.number}: ${outcome}`);
     run.count(`publishes ${outcome}`);
+    return outcome;
   }
 
   signal(rooms) {

@@ -61,6 +61,7 @@ const anyStep = weighted(
   [4, step("cut")],
   [4, step("mute", { ms: pick(30, 200, 800) })],
   [3, step("outage", { ms: pick(100, 1000, 4500), batch })],
+  [2, step("outageUnderLoad", { ms: pick(1000, 5000, 5000) })],
   [4, step("loseSession", { batch })],
   [3, step("changeInConnect", { which, again: oneIn(2), batch })],
   [2, step("failTokens", { ms: pick(300, 300, 3500, 9000), only: pick("login", "room", undefined), batch })],
@@ -82,7 +83,7 @@ const program = fc.record({
   hasShortGrants: oneIn(2),
   isOneUser: oneIn(3),
   tokenDelay: pick(0, 0, 10, 150),
-  timeout: pick(120_000, 120_000, 120_000, 700),
+  timeout: pick(120_000, 120_000, 120_000, 700, 3000),
   transports: weighted([5, pick(["websocket"])], [3, pick(["websocket", "polling"], ["polling"], ["polling", "websocket"])]),
   // With a fault, the client chooses its transports.
   webSocketFault: weighted([9, pick(undefined)], [1, pick(...WEBSOCKET_FAULTS)]),

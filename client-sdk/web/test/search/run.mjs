@@ -6,6 +6,7 @@ import { checkTrack } from "./counter.mjs";
 import { Direct } from "./direct.mjs";
 import { eventually, soon, soonEqual } from "./eventually.mjs";
 import { Ledger } from "./ledger.mjs";
+import { underLoad } from "./load.mjs";
 import { Moderation } from "./moderation.mjs";
 import { checkReader, hasHistory, needsToken } from "./oracle.mjs";
 import { Page } from "./page.mjs";
@@ -106,6 +107,7 @@ const STEPS = {
     proxy.cut();
   },
   outage: (run, tab, { ms, batch }) => offline(tab, () => Promise.all([run.publish(batch), sleep(ms)])),
+  outageUnderLoad: (run, tab, { ms }) => underLoad(run, tab, ms, () => sleep(200).then(() => offline(tab, () => sleep(ms)))),
   loseSession: (run, tab, { batch }) => offline(tab, async () => {
     const { page, page: { attempts } } = tab;
     await run.publish(batch);
