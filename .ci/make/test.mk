@@ -25,7 +25,14 @@ python-versions: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the wheel wi
 	ROOMCAST_BIN=$(TESTED_BIN) $(PYTHON_SDK)/tests/versions/run $(VENV) $(WHEELS)/*.whl
 
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
+	@.ci/need "PATH=\$$PATH:/usr/sbin && nginx -v" nginx
 	cd $(WEB_CLIENT) && ROOMCAST_BIN=$(TESTED_BIN) node --test --test-concurrency=2 test/*.test.mjs
+
+.PHONY: web-ai
+web-ai: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test resumable answers with the current AI SDK, which needs Node.js 22
+	node=$$(.ci/tool node) && cd $(WEB_CLIENT) \
+		&& { "$$node" -e 'process.exit(parseInt(process.versions.node) < 22 ? 1 : 0)' || { echo "missing: Node.js 22 or later, or micromamba" >&2; exit 1; }; } \
+		&& ROOMCAST_BIN=$(TESTED_BIN) "$$node" --test --test-concurrency=2 test/ai/*.test.mjs
 
 .PHONY: node-versions
 node-versions: $(if $(PREBUILT),,build) $(NODE_BACKEND)/dist/ready $(WEB_CLIENT)/dist/ready $(LOWEST)/node_modules ## Test both npm packages with the lowest and newest versions of their dependencies

@@ -48,6 +48,7 @@ const ALL = [
     optimised({ target: "backends", about: "the contract of all four kinds of backend" }),
     optimised({ target: "publishers", about: "the contract of the SDKs' publishers" }),
     optimised({ target: "web", about: "the package for browsers" }),
+    optimised({ target: "web-ai", about: "resumable AI answers" }),
     optimised({ target: "node-versions", about: "the npm packages with their lowest and newest dependencies", nightly: true }),
     optimised({ target: "page-web", about: "the React example in Chromium and Firefox", nightly: true }),
     optimised({ target: "page-chat", about: "the production chat in Chromium, from the binary alone" }),

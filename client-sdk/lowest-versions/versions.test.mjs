@@ -10,8 +10,10 @@ import { binary, Cluster } from "../../cluster-tests/launchers/launcher.mjs";
 
 const FILES = {
   "node-backend": ["host", "outbox", "application", "emitter", "security", "contract", "closing", "adapter", "bridge", "limits", "omissions"],
-  web: ["connect", "links", "subscribe", "lifecycle", "frameworks", "server"],
+  web: ["connect", "links", "subscribe", "lifecycle", "frameworks", "server", "keys"],
 };
+/** `make web-ai` runs these with the newest AI SDK, which needs a later Node.js. */
+const ONLY_LOWEST = { web: ["ai/answers", "ai/routes"] };
 const VERSIONS = { lowest: `--import=${new URL("hooks.mjs", import.meta.url).href}`, newest: "" };
 /** The deadline that the cluster tests give the same files. */
 const FILE_MS = 400_000;
@@ -43,7 +45,8 @@ for (const [directory, files] of Object.entries(FILES)) {
     }
   });
 
-  for (const [versions, file] of Object.keys(VERSIONS).flatMap((versions) => files.map((file) => [versions, file]))) {
+  const runs = { lowest: [...files, ...ONLY_LOWEST[directory] ?? []], newest: files };
+  for (const [versions, file] of Object.entries(runs).flatMap(([versions, names]) => names.map((file) => [versions, file]))) {
     test(`${directory}, ${versions} versions: ${file}`, async (t) => {
       const variables = directory === "web" ? {} : await startNodes(t);
       await node(directory, versions, ["--test-reporter=spec", `test/${file}.test.mjs`], variables).catch(({ stdout, stderr }) => assert.fail(stdout + stderr));

@@ -16,9 +16,10 @@ const files = readdirSync("dist", { recursive: true });
 for (const file of files.filter((name) => name.endsWith(".d.ts"))) cpSync(`dist/${file}`, `dist/cjs/${file}`);
 const commonJs = { format: "cjs", outbase: "dist", outdir: "dist/cjs", target: "es2022", allowOverwrite: true };
 await build({ ...commonJs, entryPoints: files.filter((name) => name.endsWith(".js")).map((name) => `dist/${name}`) });
-// `jose` has no CommonJS build.
-const licence = { js: `/*! Contains jose:\n${readFileSync("node_modules/jose/LICENSE.md", "utf8")}*/` };
-await build({ ...commonJs, entryPoints: ["dist/server/signer.js"], bundle: true, external: ["../errors.js", "../wire.js"], banner: licence });
+// These packages have no CommonJS build.
+const licences = ["jose/LICENSE.md", "asn1js/LICENSE", "@peculiar/utils/LICENSE"].map((file) => `${file}:\n${readFileSync(`node_modules/${file}`, "utf8")}`);
+const banner = { js: `/*! Contains code under these licences.\n${licences.join("\n")}*/` };
+await build({ ...commonJs, entryPoints: ["dist/server/signer.js"], bundle: true, external: ["../errors.js", "../wire.js"], banner });
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
 
 const { outputFiles: [bundled] } = await build({

@@ -11,6 +11,7 @@ export type ErrorCode =
   | "not_found"
   | "origin_forbidden"
   | "overloaded"
+  | "platform_limit"
   | "rate_limited"
   | "rejected"
   | "removed"

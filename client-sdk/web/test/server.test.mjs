@@ -78,6 +78,20 @@ concurrently("a server client", () => {
     assert.deepEqual(await readAll(server, room), [1, 2]);
   });
 
+  it("reads addresses, tokens and IDs in the forms of variables, files and databases", async () => {
+    const [room, token] = [unique(), Buffer.from(`${cluster.apiToken}\n`)];
+    for (const [url, key] of [[urls.join(", "), 7], [new URL(urls[0]), 7n], [`${urls[1]}/\n`, "7"]]) await open({ url, token }).publish(room, "n", 1, { key, sender: { identity: key } });
+    assert.deepEqual((await open().history(room)).events.map(({ sender }) => sender.identity), ["7"]);
+    await Promise.all([open().renewTokens(7), open().revoke({ identity: 7 })]);
+    for (const key of [2 ** 53, 0.5, NaN]) await failsWith(open().publish(room, "n", 1, { key }), "invalid");
+  });
+
+  it("rejects an event beyond the API's limit without a request", async () => {
+    const server = open();
+    await failsWith(server.publish("a", "n", "語".repeat(3_000_000)), "too_large");
+    assert.deepEqual(server.requests, []);
+  });
+
   it("does not publish again if the node has forgotten the key before the retry", async (t) => {
     const other = await startCluster({ policy: POLICY, flags: ["--groups", "1"], settings: { key_window: "1s" } });
     t.after(other.stop);
@@ -244,7 +258,7 @@ concurrently("a signer", () => {
     const { publicKey, privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256", publicKeyEncoding: { type: "spki", ...pem }, privateKeyEncoding: { type: "pkcs8", ...pem } });
     const other = await startCluster({ policy: POLICY, settings: { jwt_key_file: cluster.write("key.pem", publicKey) } });
     t.after(other.stop);
-    const getToken = () => new TokenSigner({ privateKey, algorithm: "ES256", audience: AUDIENCE }).user("ada");
+    const getToken = () => new TokenSigner({ privateKey, audience: AUDIENCE }).user("ada");
     const client = new Client(`http://127.0.0.1:${other.nodes[0].port}`, { getToken });
     await client.publish(unique(), "n").finally(() => client.close());
   });
@@ -255,14 +269,14 @@ concurrently("a signer", () => {
     }
     await failsWith(signer.user(undefined), "invalid");
     await failsWith(signer.user("ada", { claims: { sub: "admin" } }), "invalid");
-    await failsWith(new TokenSigner({ privateKey: "text", algorithm: "ES256", audience: AUDIENCE }).user("ada"), "invalid");
+    await failsWith(new TokenSigner({ secret: cluster.secret, algorithm: "ES256", audience: AUDIENCE }).user("ada"), "invalid");
   });
 });
 
 it("the server package adds nothing to a browser's bundle", async () => {
   const contents = 'export * from "./index.js"; export * from "./react.js";';
   const { metafile } = await build({ stdin: { contents, resolveDir: "dist" }, bundle: true, write: false, metafile: true, external: ["react"] });
-  assert.deepEqual(Object.keys(metafile.inputs).filter((path) => /dist\/server|jose|eventsource/.test(path)), []);
+  assert.deepEqual(Object.keys(metafile.inputs).filter((path) => /dist\/server|jose|asn1js|eventsource/.test(path)), []);
 });
 
 serially("through a killed node", () => {

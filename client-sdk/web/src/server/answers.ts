@@ -1,44 +1,41 @@
 // Records the answers of the Vercel AI SDK, so that any server can resume them.
 //
-// The answers of one chat share a room. An answer begins with an event whose ID its parts name. The parts' texts together
-// have one chunk per line. A part has a number instead of an idempotency key, because a cluster remembers too few keys for this rate.
-// A second room is an index of beginnings and ends, which the parts of an earlier, unfinished answer would otherwise bury.
+// ./recording.ts describes and writes the events.
 // A node serves its history even without a majority. Only a write, the probe, shows that the cluster could have stored an answer.
 
 import { checkCount, checkText, guard, hasCode, type Report, RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import { checkRoomNames, compare, isAfter } from "../wire.js";
-import type { ServerClient } from "./client.js";
+import { type Channel, channelOf, type ServerClient } from "./client.js";
 import { sleep } from "./http.js";
+import { HEARTBEATS, type Limits, type Part, PART_EVERY_MS, Recorder, roomsOf } from "./recording.js";
 import type { AnswerOptions, AnswersOptions, ErrorChunk, Recording } from "./types.js";
 
-/** With this pause between parts, 500 answers cause 2,000 events per second. The default retention holds 5,500. */
-const PART_EVERY_MS = 250;
-/** Counts characters. Even if all are escaped, a part stays below the default `event_bytes_max`. */
-const PART_LENGTH_MAX = 100_000;
+/** Cloudflare's free plan allows an invocation 50 requests. The others are for the model and the database. */
+const REQUESTS_MAX = 40;
+/** Cloudflare ends an invocation 30 seconds after its response has closed. The last parts need the remaining time. */
+const WORKER_AFTER_CLOSE_MS = 25_000;
+/** A recording needs requests for its start, for some parts and for its end. */
+const REQUESTS_MIN = 10;
 /** Longer than a publish takes while a node is cut off. */
 const SILENCE_MS = 30_000;
-/** A quiet producer sends this many empty parts within the readers' `silenceMs`. */
-const HEARTBEATS = 6;
 /** A reader waits for at least this many heartbeats, because its clock can differ from the cluster's. */
 const HEARTBEATS_AWAITED_MIN = 2;
 /** The newest events of the index that are searched for the latest answer. Earlier answers can end after it has begun. */
 const LOOKBACK_EVENTS = 8;
 /** A reader waits this long for an answer's first event while the cluster works. A producer retries after at most two seconds. */
 const START_WAIT_MS = 3000;
+/** With this pause between its searches, a waiting reader makes at most 28 requests. */
+const SEARCH_EVERY_MS = 500;
 /** No chat has this room, so probes cannot bury an index. */
 const PROBE_ROOM = "answer-probes";
-
-interface Part extends AnswerOptions {
-  start: string;
-  number: number;
-  text: string;
-  isLast?: boolean;
-}
 
 type Store = ServerClient<{ start: AnswerOptions; part: Part; probe: AnswerOptions }>;
 
 const errorChunk = (code: string, message: string): ErrorChunk => ({ type: "error", errorText: `answer_${code}: ${message}` });
+
+/** Returns the time from which a producer counts as silent after a part. */
+const dueAt = (at: number, { pauseMs = 0 }: Pick<Part, "pauseMs">) => at + pauseMs;
 
 function checkIds(chatId: string, answerId: string | undefined): void {
   checkText("chatId", chatId);
@@ -46,41 +43,32 @@ function checkIds(chatId: string, answerId: string | undefined): void {
   if (answerId !== undefined) checkText("answerId", answerId);
 }
 
-function roomsOf(chatId: string): [parts: string, index: string] {
-  return [`answer:${chatId}`, `answers:${chatId}`];
-}
-
 /** An answer to a tool's result has the ID of the message that it continues. A resuming page would replace that message. */
 function withMessageId(chunk: unknown, messageId: string | undefined): unknown {
   return messageId && (chunk as { type?: unknown } | null)?.type === "start" ? { ...(chunk as object), messageId } : chunk;
 }
 
-/** Writes chunks as lines. Consecutive deltas that differ only in their text become one chunk. */
-function toLines(chunks: unknown[]): string {
-  const merged: unknown[] = [];
-  let previous: string | undefined;
-  for (const chunk of chunks as (Record<string, unknown> | undefined)[]) {
-    const field = ["delta", "inputTextDelta"].find((name) => typeof chunk?.[name] === "string" && String(chunk.type).endsWith("-delta"));
-    const rest = field && JSON.stringify({ ...chunk, [field]: "" });
-    const last = merged.at(-1) as Record<string, string>;
-    if (field && rest === previous) merged[merged.length - 1] = { ...last, [field]: `${last[field]}${chunk?.[field] as string}` };
-    else merged.push(chunk ?? null);
-    previous = rest;
-  }
-  return merged.map((chunk) => `${JSON.stringify(chunk)}\n`).join("");
+function readLimits({ batches }: Channel, options: AnswersOptions): Limits {
+  const isWorker = globalThis.navigator?.userAgent === "Cloudflare-Workers";
+  // The limits behind another `fetch` are unknown, and the application's own requests would fail with the recording.
+  const { silenceMs = SILENCE_MS, requestsMax = isWorker || batches.http.fetch ? REQUESTS_MAX : Infinity, afterCloseMs = isWorker ? WORKER_AFTER_CLOSE_MS : Infinity } = options;
+  checkCount("silenceMs", silenceMs, HEARTBEATS * PART_EVERY_MS);
+  if (requestsMax !== Infinity) checkCount("requestsMax", requestsMax, REQUESTS_MIN);
+  if (afterCloseMs !== Infinity) checkCount("afterCloseMs", afterCloseMs, 0);
+  return { silenceMs, requestsMax, afterCloseMs };
 }
 
 /** Makes the AI SDK's answers resumable. Give it a namespace that the policy does not list, so that no client can read them. */
 export class Answers {
   readonly #store: Store;
-  readonly #silenceMs: number;
+  readonly #limits: Limits;
   readonly #report: Report;
 
   // eslint-disable-next-line @typescript-eslint/no-explicit-any -- The application's own events do not matter here.
-  constructor(client: ServerClient<any, any>, { silenceMs = SILENCE_MS, onError = console.error }: AnswersOptions = {}) {
-    checkCount("silenceMs", silenceMs, HEARTBEATS * PART_EVERY_MS);
+  constructor(client: ServerClient<any, any>, options: AnswersOptions = {}) {
+    const { onError = console.error } = options;
     this.#store = client as Store;
-    this.#silenceMs = silenceMs;
+    this.#limits = readLimits(channelOf(client), options);
     this.#report = (error) => void guard("onError", () => onError(error), console.error);
   }
 
@@ -89,25 +77,29 @@ export class Answers {
     checkIds(chatId, answerId);
     const reader = chunks.getReader();
     let response: ReadableStreamDefaultController<Chunk> | undefined;
-    const stream = new ReadableStream<Chunk>({ start: (controller) => (response = controller), cancel: () => (response = undefined) });
-    let pending: unknown[] | undefined = [];
-    const ended = new AbortController();
+    const recorder = new Recorder(channelOf(this.#store), this.#limits);
+    const stream = new ReadableStream<Chunk>({
+      start: (controller) => (response = controller),
+      cancel() {
+        response = undefined;
+        recorder.detach();
+      },
+    });
     const reading = (async () => {
       try {
         for (let read; !(read = await reader.read()).done; ) {
           response?.enqueue(read.value);
-          pending?.push(read.value);
+          recorder.add(read.value);
         }
         response?.close();
       } catch (error) {
         response?.error(error);
         // The error may not be fit for users.
-        pending?.push(errorChunk("failed", "the answer has ended with an error"));
+        recorder.add(errorChunk("failed", "the answer has ended with an error"));
       }
-      ended.abort();
+      recorder.end();
     })();
-    const writing = this.#write(roomsOf(chatId), answerId, pending, ended.signal).catch((cause: unknown) => {
-      pending = undefined;
+    const writing = recorder.run(chatId, answerId).catch((cause: unknown) => {
       this.#report(cause instanceof RoomcastError ? cause : new RoomcastError("invalid", "a chunk cannot be written as JSON", cause));
     });
     return { stream, done: Promise.all([reading, writing]).then(ignore) };
@@ -140,7 +132,7 @@ export class Answers {
   async #open(rooms: [string, string], answerId: string | undefined, cancelled: AbortSignal) {
     let { answer } = await this.#find(rooms, answerId);
     if (answerId) answer ??= await this.#awaitStart(rooms, answerId);
-    return answer ? this.#read(rooms[0], answer.start, answer.at, cancelled) : null;
+    return answer ? this.#read(rooms[0], answer.start, dueAt(answer.at, answer), cancelled) : null;
   }
 
   /** Searches one node's history. `through` is the offset up to which that node has the index. */
@@ -148,7 +140,7 @@ export class Answers {
     // A long answer can outlast its first event, and only its parts then name it.
     const pages = await Promise.all([this.#store.history(index, { last: LOOKBACK_EVENTS }), this.#store.history(room, { last: 1 })]);
     const events = pages.flatMap((page) => page.events).filter(({ data }) => !answerId || data.answerId === answerId);
-    const known = events.map((event) => ({ at: event.at, ...(event.name === "part" ? event.data : { start: event.id, isLast: false }) }));
+    const known = events.map((event) => ({ at: event.at, ...(event.name === "part" ? event.data : { start: event.id, isLast: false, pauseMs: 0 }) }));
     const latest = known.sort((a, b) => compare(a.start, b.start)).at(-1);
     const isOver = !answerId && known.some(({ start, isLast }) => start === latest?.start && isLast);
     return { answer: isOver ? undefined : latest, through: pages[0].next };
@@ -158,47 +150,32 @@ export class Answers {
   async #awaitStart(rooms: [string, string], answerId: string) {
     const probe = async () => (await this.#store.publish(PROBE_ROOM, "probe", {}, { key: null })).id;
     await probe();
-    for (const deadline = performance.now() + START_WAIT_MS; performance.now() < deadline; await sleep(PART_EVERY_MS)) {
+    for (const deadline = performance.now() + START_WAIT_MS; performance.now() < deadline; await sleep(SEARCH_EVERY_MS)) {
       const { answer } = await this.#find(rooms, answerId);
       if (answer) return answer;
     }
     const probed = await probe();
-    for (const deadline = performance.now() + START_WAIT_MS; performance.now() < deadline; await sleep(PART_EVERY_MS)) {
+    for (const deadline = performance.now() + START_WAIT_MS; performance.now() < deadline; await sleep(SEARCH_EVERY_MS)) {
       const { answer, through } = await this.#find(rooms, answerId);
       if (answer || !isAfter(probed, through)) return answer;
     }
     throw new RoomcastError("unavailable", `the node's history lags by more than ${START_WAIT_MS} ms, so the answer may be missing from it`);
   }
 
-  /** Publishes the chunks that arrive in `pending`, until the answer has ended. No request waits for it, so it outlasts a short outage. */
-  async #write([room, index]: [string, string], answerId: string | undefined, pending: unknown[], ended: AbortSignal): Promise<void> {
-    const { id: start } = await this.#store.publish(index, "start", { answerId }, { waitForCluster: true });
-    const options = { key: null, waitForCluster: true };
-    let number = 0;
-    for (let text = "", sentAt = performance.now(); text || pending.length || !ended.aborted; ) {
-      if (!text) await sleep(PART_EVERY_MS, ended);
-      text += toLines(pending.splice(0));
-      if (!text && performance.now() - sentAt < this.#silenceMs / HEARTBEATS) continue;
-      await this.#store.publish(room, "part", { start, answerId, number: number++, text: text.slice(0, PART_LENGTH_MAX) }, options);
-      text = text.slice(PART_LENGTH_MAX);
-      sentAt = performance.now();
-    }
-    await this.#store.publish([room, index], "part", { start, answerId, number, text: "", isLast: true }, options);
-  }
-
   async *#read(room: string, start: string, aliveAt: number, cancelled: AbortSignal): AsyncGenerator<unknown, void> {
     let rest = "";
     let expected = 0;
     try {
-      for await (const { number, text, isLast } of this.#parts(room, start, aliveAt, cancelled)) {
+      for await (const { number, text, isLast, isCut } of this.#parts(room, start, aliveAt, cancelled)) {
         if (number < expected) continue;
         if (number > expected++) throw new RoomcastError("gap", "a part is missing");
         const lines = (rest + text).split("\n");
         rest = lines.pop() as string;
         for (const line of lines) yield JSON.parse(line);
+        if (isCut) yield errorChunk("limit", "the answer has exceeded the requests or the time of the server that was writing it");
         if (isLast) return;
       }
-      yield errorChunk("abandoned", "the server that was writing the answer has stopped");
+      yield errorChunk("abandoned", "the server that was writing the answer has stopped, for example at its time limit");
     } catch (error) {
       yield* this.#fail(error);
     }
@@ -210,10 +187,10 @@ export class Answers {
     yield isExpired ? errorChunk("expired", "a part of the answer is no longer retained") : errorChunk("unavailable", "the answer cannot be read");
   }
 
-  /** Returns how long to wait for a producer whose latest sign of life has this time. */
+  /** Returns how long to wait for a producer whose next part was due at this time. */
   #patienceMs(aliveAt: number): number {
-    const silenceMs = this.#silenceMs;
-    return Math.max(silenceMs - Math.max(Date.now() - aliveAt, 0), (silenceMs / HEARTBEATS) * HEARTBEATS_AWAITED_MIN);
+    const { silenceMs } = this.#limits;
+    return Math.max(silenceMs - (Date.now() - aliveAt), (silenceMs / HEARTBEATS) * HEARTBEATS_AWAITED_MIN);
   }
 
   /** Yields the parts of one answer, until its producer is silent. */
@@ -228,7 +205,7 @@ export class Answers {
           after = event.id;
           if (event.name !== "part" || event.data.start !== start) continue;
           clearTimeout(timer);
-          aliveAt = Math.max(aliveAt, event.at);
+          aliveAt = Math.max(aliveAt, dueAt(event.at, event.data));
           yield event.data;
           timer = setTimeout(stop, this.#patienceMs(aliveAt));
         }

@@ -1,68 +1,37 @@
 // Sends the publishes of each namespace in batches, one batch at a time.
 //
-// There is no background task, because an edge runtime ends the tasks of a request with that request. Each caller waits with its own
-// timer, and the first one to find the namespace idle sends the next batch for all.
+// An edge runtime ends the timers and connections of a request with that request. So there is no background task, and no caller
+// awaits a promise of another caller. Each one looks at the queue with its own timer, which also shows that it is alive. The caller of
+// the oldest publish sends the next batch for all. If that caller is gone, the next one takes over, and keys make the repetition safe.
 
 import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { WireError } from "../wire.js";
-import { ATTEMPT_MS, Failure, type Http } from "./http.js";
-import type { Outage } from "./outage.js";
+import { Failure } from "./failure.js";
+import type { Http } from "./http.js";
+import { type Budget, type Caller, isPending, OVERTAKEN_MS, type Publish, Queue, type Results } from "./queue.js";
 
-/** The API's limit. */
-const BATCH_EVENTS_MAX = 1000;
-/** Counts characters. At three bytes each, a batch stays far below the API's 8 MiB. A larger event is sent alone. */
-const BATCH_LENGTH_MAX = 1_000_000;
+/** The API's limit for a body. A node can break the connection for a larger one, which would leave the outcome unknown. */
+const PUBLISH_BYTES_MAX = 8 * 1024 * 1024;
 /** Further publishes to the namespace fail with `overloaded`. */
 const PENDING_MAX = 10_000;
-/** After an attempt's time and this margin, its caller is gone, and another one takes over. */
-const TAKEOVER_MS = ATTEMPT_MS + 1000;
+/** A caller looks at the queue after this share of the time that it has waited, so looking adds little to a call's duration. */
+const LOOK_SHARE = 1 / 4;
+/** Bounds that addition, and the time until a caller that is gone is noticed. */
+const LOOK_MS_MAX = 50;
+/** A full queue may hold the publishes of callers that are gone. After this time, it does not. */
+const EXCESS_MS = 2 * (LOOK_MS_MAX + OVERTAKEN_MS);
 
 type Outcome = { ok: true; offset: string } | { ok: false; error: WireError };
 
-interface Publish {
-  json: string;
+export interface Delivery {
   hasKey: boolean;
-  /** When the first attempt that may have been applied was sent. The wall clock also runs while the process is suspended. */
-  sentAt: number;
-  offset?: string;
-  /** The latest failure. */
-  failure?: Failure;
-  /** The attempts that may have been applied, including one in flight. */
-  uncertain: number;
-  /** Whether it gets a batch of its own, because one of the publishes in its batch was invalid. */
-  isAlone?: boolean;
-  /** It is missing if the publish waits for a cluster that is down. */
-  outage?: Outage | undefined;
+  waitForCluster: boolean;
+  budget?: Budget;
 }
-
-interface Queue {
-  /** In the order of the calls. */
-  publishes: Set<Publish>;
-  /** No batch starts before this time. The end of a batch changes it. */
-  busyUntil: number;
-  /** The callers that wait for the end of a batch. */
-  waiting: Set<() => void>;
-  failures: number;
-}
-
-const isPending = ({ offset, failure, outage }: Publish) => offset === undefined && failure?.isTemporary !== false && !outage?.isLasting;
 
 /** A retry states its age, so that the node rejects it if it may have forgotten the key. */
 const toJson = ({ json, hasKey, uncertain, sentAt }: Publish) => (hasKey && uncertain ? `${json.slice(0, -1)},"age_ms":${Math.max(Date.now() - sentAt, 1)}}` : json);
-
-function nextBatch({ publishes }: Queue): Publish[] {
-  const batch: Publish[] = [];
-  let length = 0;
-  for (const publish of publishes) {
-    if (!isPending(publish)) continue;
-    length += publish.json.length;
-    if (batch.length === BATCH_EVENTS_MAX || (batch.length && length > BATCH_LENGTH_MAX)) break;
-    batch.push(publish);
-    if (publish.isAlone) break;
-  }
-  return batch;
-}
 
 export class Batches {
   readonly #queues = new Map<string, Queue>();
@@ -70,70 +39,113 @@ export class Batches {
   constructor(readonly http: Http) {}
 
   /** Returns the event's offset. */
-  async publish(namespace: string, json: string, { hasKey, waitForCluster }: { hasKey: boolean; waitForCluster: boolean }): Promise<string> {
-    const queue: Queue = this.#queues.get(namespace) ?? { publishes: new Set(), busyUntil: 0, waiting: new Set(), failures: 0 };
-    if (queue.publishes.size >= PENDING_MAX) throw new RoomcastError("overloaded", `${PENDING_MAX} publishes are already pending`);
-    const publish: Publish = { json, hasKey, sentAt: 0, uncertain: 0, outage: waitForCluster ? undefined : this.http.watchOutage() };
-    const deadline = performance.now() + this.http.timeout;
-    this.#queues.set(namespace, queue);
+  async publish(namespace: string, json: string, { hasKey, waitForCluster, budget }: Delivery): Promise<string> {
+    const bytes = new TextEncoder().encode(json).length;
+    if (bytes > PUBLISH_BYTES_MAX) throw new RoomcastError("too_large", `the event has ${bytes} bytes; expected: at most the cluster's event_bytes_max`);
+    const queue = this.#queueOf(namespace);
+    const caller = this.#callerOf(namespace, queue);
+    let settle = ignore;
+    const settled = new Promise<void>((resolve) => (settle = resolve));
+    const outage = waitForCluster ? undefined : this.http.watchOutage();
+    const publish: Publish = { caller, json, bytes, hasKey, isExcess: queue.publishes.size >= PENDING_MAX, outage, budget, settle, sentAt: 0, uncertain: 0 };
+    caller.publishes.push(publish);
     queue.publishes.add(publish);
-    // The calls of one task share a batch.
-    await Promise.resolve();
-    for (let now; isPending(publish) && (now = performance.now()) < deadline; ) {
-      if (now >= queue.busyUntil) void this.#send(queue);
-      await this.#wait(queue, Math.min(deadline, queue.busyUntil) - now);
-    }
-    queue.publishes.delete(publish);
-    // A retry may have begun just before the deadline, and only its response makes the outcome certain.
-    if (isPending(publish) && publish.failure && publish.uncertain) await this.#wait(queue, this.http.attemptMsMin);
-    if (!queue.publishes.size && this.#queues.get(namespace) === queue) this.#queues.delete(namespace);
+    await settled;
     if (publish.offset !== undefined) return publish.offset;
     const failure = publish.failure ?? new Failure({ code: "unavailable", message: `the publish did not succeed within ${this.http.timeout} ms` });
     throw failure.toError(publish.uncertain > 0);
   }
 
-  async #wait({ waiting }: Queue, ms: number): Promise<void> {
-    let wake = ignore;
-    const woken = new Promise<void>((resolve) => (wake = resolve));
-    const timer = setTimeout(wake, ms);
-    waiting.add(wake);
-    await woken;
-    // Only the caller's own request may touch its timer.
-    clearTimeout(timer);
-    waiting.delete(wake);
+  #queueOf(namespace: string): Queue {
+    // A queue whose callers are all gone has no one else to remove it.
+    for (const [name, { firedAt }] of this.#queues) {
+      if (performance.now() < firedAt + this.http.timeout + EXCESS_MS) break;
+      this.#queues.delete(name);
+    }
+    const queue = this.#queues.get(namespace) ?? new Queue();
+    this.#queues.set(namespace, queue);
+    return queue;
   }
 
-  async #send(queue: Queue): Promise<void> {
-    const batch = nextBatch(queue);
-    const busyUntil = (queue.busyUntil = performance.now() + TAKEOVER_MS);
+  #callerOf(namespace: string, queue: Queue): Caller {
+    const now = performance.now();
+    // A host can also end a task before its microtasks.
+    if (queue.joining && now < queue.joining.startedAt + OVERTAKEN_MS) return queue.joining;
+    const caller: Caller = { publishes: [], startedAt: now, deadline: now + this.http.timeout, dueAt: now };
+    void Promise.resolve().then(async () => {
+      queue.joining = undefined;
+      await this.#attend(queue, caller);
+      if (!queue.publishes.size && !queue.sender && this.#queues.get(namespace) === queue) this.#queues.delete(namespace);
+    });
+    return (queue.joining = caller);
+  }
+
+  /** Runs until the caller's calls have ended, and so has its batch. */
+  async #attend(queue: Queue, caller: Caller): Promise<void> {
+    let wake = ignore;
+    for (;;) {
+      const now = performance.now();
+      // After the process was blocked, a response that has arrived meanwhile must precede the deadline.
+      this.#settle(queue, caller, Math.min(now, caller.dueAt));
+      caller.dueAt = now;
+      if (!caller.publishes.length && queue.sender !== caller) return;
+      if (queue.sender && queue.isGone(queue.sender)) {
+        queue.sender = undefined;
+        // A request often ends because its node is slow, and then no attempt would ever time out.
+        this.http.leave();
+      }
+      if (!queue.sender && now >= queue.pausedUntil && queue.awaited().next().value?.caller === caller) void this.#send(queue, caller).then(() => wake());
+      const ms = Math.ceil(Math.min(Math.max((now - caller.startedAt) * LOOK_SHARE, 1), LOOK_MS_MAX));
+      caller.dueAt = performance.now() + ms;
+      await new Promise<void>((resolve) => {
+        const timer = setTimeout(() => {
+          queue.firedAt = Math.max(queue.firedAt, caller.dueAt);
+          resolve();
+        }, ms);
+        wake = () => resolve(clearTimeout(timer));
+      });
+    }
+  }
+
+  /** Ends the calls that have an outcome, or no time or place left. */
+  #settle(queue: Queue, caller: Caller, now: number): void {
+    caller.publishes = caller.publishes.filter((publish) => {
+      const isRejected = publish.isExcess && !publish.uncertain && now >= caller.startedAt + EXCESS_MS && queue.publishes.size > PENDING_MAX;
+      if (isRejected && isPending(publish)) publish.failure = new Failure({ code: "overloaded", message: `${PENDING_MAX} publishes are already pending` });
+      // A retry may have begun just before the deadline, and only its response makes the outcome certain.
+      const end = caller.deadline + (publish.failure && publish.uncertain && queue.sender ? this.http.attemptMsMin : 0);
+      if (isPending(publish) && now < end && !isRejected) {
+        // This restores the publish if its caller was wrongly taken for gone.
+        queue.publishes.add(publish);
+        return true;
+      }
+      queue.publishes.delete(publish);
+      publish.settle();
+      return false;
+    });
+  }
+
+  async #send(queue: Queue, sender: Caller): Promise<void> {
+    const batch = queue.nextBatch();
+    if (!batch.length) return;
+    queue.sender = sender;
     const body = `{"publishes":[${batch.map(toJson).join()}]}`;
-    for (const publish of batch) if (!publish.uncertain++) publish.sentAt = Date.now();
-    const results = await this.http.attemptJson<{ outcomes: Outcome[] }>({ route: "publish-batch", body }).then(
-      ({ outcomes }) => outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error))),
+    for (const publish of batch) {
+      if (!publish.uncertain++) publish.sentAt = Date.now();
+      if (publish.budget && publish.caller === sender) publish.budget.left--;
+    }
+    const results = await this.http.attemptJson<{ outcomes?: Outcome[] }>({ route: "publish-batch", body }).then(
+      ({ outcomes }): Results => (outcomes?.length === batch.length
+        ? outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error)))
+        : new Failure({ code: "internal", message: "the response lacks the outcomes of the batch; expected: the API port of a node" })),
       (failure: Failure) => failure,
     );
-    const isSplit = batch.length > 1 && results instanceof Failure && results.wire.code === "invalid";
-    let retried: Failure | undefined;
-    for (const [index, publish] of batch.entries()) {
-      const result = Array.isArray(results) ? results[index] : results;
-      if (!(result instanceof Failure)) publish.offset ??= result;
-      else {
-        if (isSplit) publish.isAlone = true;
-        else publish.failure = result;
-        if (!result.isUncertain) publish.uncertain--;
-        if (result.isTemporary) retried = result;
-      }
-    }
-    // The publishes that did not fit into the batch face the same cluster.
-    for (const publish of queue.publishes) {
-      if (!isPending(publish)) continue;
-      publish.outage?.record(results instanceof Failure ? results : {});
-      if (publish.outage?.isLasting) publish.failure = results as Failure;
-    }
+    const retried = queue.record(sender, batch, results);
+    if (queue.sender !== sender) return;
     // A node that rejects single events responds with 200.
     if (retried && Array.isArray(results)) this.http.leave();
+    queue.sender = undefined;
     queue.failures = retried ? queue.failures + 1 : 0;
-    if (queue.busyUntil === busyUntil) queue.busyUntil = retried ? performance.now() + this.http.pause(queue.failures, retried) : 0;
-    for (const wake of queue.waiting) wake();
+    queue.pausedUntil = retried ? performance.now() + this.http.pause(queue.failures, retried) : 0;
   }
 }

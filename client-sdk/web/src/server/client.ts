@@ -5,7 +5,8 @@ import { Batches } from "./batches.js";
 import { decode, encode, toDeletions, type WireEvent } from "./events.js";
 import { follow } from "./follow.js";
 import { Http } from "./http.js";
-import type { FollowOptions, HistoryOptions, HistoryPage, ServerOptions, ServerPublishOptions } from "./types.js";
+import type { FollowOptions, HistoryOptions, HistoryPage, Id, ServerOptions, ServerPublishOptions } from "./types.js";
+import { readId } from "./values.js";
 
 interface WirePage {
   events: WireEvent[];
@@ -25,6 +26,14 @@ const ifMissing = <Value>(value: Value) => (error: unknown): Value => {
   throw error;
 };
 
+/** The parts of a client with which a recording publishes. */
+export interface Channel {
+  batches: Batches;
+  namespace: string;
+}
+
+export let channelOf: <Events, Data>(client: ServerClient<Events, Data>) => Channel;
+
 /**
  * Calls the HTTP API for one namespace. It opens no lasting connection, and needs no closing.
  *
@@ -34,6 +43,10 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
   readonly #options: ServerOptions;
   readonly #namespace: string;
   #batches: Batches;
+
+  static {
+    channelOf = (client) => ({ batches: client.#batches, namespace: client.#namespace });
+  }
 
   constructor(options: ServerOptions) {
     // A node without a token file needs no token, and an empty one grants nothing.
@@ -67,11 +80,10 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
     const { key = randomKey(), except, sender, waitForCluster = false } = options;
     const namespace = this.#namespace;
     // The API rejects a whole batch for a field of the wrong type.
-    if (typeof name !== "string" || typeof (key ?? "") !== "string") throw new RoomcastError("invalid", "the event's name and key must be texts");
-    if (sender !== undefined) checkText("the sender's identity", sender.identity);
+    if (typeof name !== "string") throw new RoomcastError("invalid", "the event's name must be a text");
     const target = { namespace, rooms: roomList(rooms), except: exceptList(except) };
-    const user = sender && { identity: sender.identity, data: sender.data };
-    const json = encode({ ...target, event: name, key, sender: user }, data);
+    const user = sender === undefined ? undefined : { identity: readId("the sender's identity", sender.identity), data: sender.data };
+    const json = encode({ ...target, event: name, key: key === null ? null : readId("key", key), sender: user }, data);
     return { id: await this.#batches.publish(namespace, json, { hasKey: key !== null, waitForCluster }) };
   }
 
@@ -129,15 +141,14 @@ export class ServerClient<Events = AnyEvents, Data = unknown> {
    * Invalidates all current tokens of an identity, or one token, in all namespaces, and ends their sessions. `token` is a token or
    * its ID. The revocation outlasts those tokens.
    */
-  async revoke(whose: { identity: string } | { token: string }): Promise<void> {
+  async revoke(whose: { identity: Id } | { token: string }): Promise<void> {
     checkOptions(whose);
-    await this.#post("revoke", whose);
+    await this.#post("revoke", "identity" in whose && whose.identity !== undefined ? { ...whose, identity: readId("identity", whose.identity) } : whose);
   }
 
   /** Asks a user's clients to fetch new tokens, for example after a change of role. */
-  async renewTokens(identity: string): Promise<void> {
-    checkText("identity", identity);
-    await this.#post("renew-tokens", { namespace: this.#namespace, identity });
+  async renewTokens(identity: Id): Promise<void> {
+    await this.#post("renew-tokens", { namespace: this.#namespace, identity: readId("identity", identity) });
   }
 
   #post(route: string, body: object): Promise<unknown> {

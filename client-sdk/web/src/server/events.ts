@@ -12,11 +12,13 @@ export interface WireEvent extends Omit<Entry, "sender"> {
 /** `fromCharCode` takes only so many arguments. */
 const SLICE_BYTES = 8192;
 
-function toBase64(bytes: Uint8Array): string {
+export function toBase64(bytes: Uint8Array): string {
   let text = "";
   for (let start = 0; start < bytes.length; start += SLICE_BYTES) text += String.fromCharCode(...bytes.subarray(start, start + SLICE_BYTES));
   return btoa(text);
 }
+
+export const fromBase64 = (text: string): Uint8Array<ArrayBuffer> => Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
 
 /** Returns the JSON of a publish. */
 export function encode(fields: object, data: unknown): string {
@@ -41,7 +43,7 @@ export function toDeletions(entry: WireEvent, own: readonly string[]): Deletion[
 
 /** `own` has the rooms that were asked for. */
 export function decode({ args, attachments, sender, ...entry }: WireEvent, own: readonly string[]): RoomEvent {
-  const binary = attachments.map((text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0)));
+  const binary = attachments.map(fromBase64);
   const restore = (_: string, value: { _placeholder?: unknown; num?: unknown } | null) =>
     (value?._placeholder === true && typeof value.num === "number" && binary[value.num]) || value;
   const values = binary.length ? (JSON.parse(JSON.stringify(args), restore) as unknown[]) : args;

@@ -5,7 +5,8 @@ import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { RoomEvent } from "../types.js";
 import { decode, toDeletions, type WireEvent } from "./events.js";
-import { ATTEMPT_MS, Failure, type Http, type Query, readJson, sleep } from "./http.js";
+import { Failure } from "./failure.js";
+import { ATTEMPT_MS, type Http, type Query, readJson, sleep } from "./http.js";
 import type { FollowOptions } from "./types.js";
 
 /** A node sends a comment after 15 quiet seconds. */

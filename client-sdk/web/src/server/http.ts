@@ -4,39 +4,18 @@ import { checkCount, RoomcastError } from "../errors.js";
 import { TIMEOUT_MS } from "../request.js";
 import { backoff } from "../scope.js";
 import { describeMismatch } from "../version.js";
-import { type Failure as FailedReply, isTemporary, isUncertain, type WireError } from "../wire.js";
+import type { Failure as FailedReply } from "../wire.js";
+import { Failure, fromStatus, toFailure } from "./failure.js";
 import { Outage } from "./outage.js";
 import type { ServerOptions } from "./types.js";
+import { toText } from "./values.js";
 
 /** A node that takes longer is probably cut off. A healthy one responds to a write during an election within this time. */
 export const ATTEMPT_MS = 8000;
 /** An attempt gets this long even at the deadline. Aborting it at once would turn a certain rejection into an unknown outcome. */
 const ATTEMPT_MS_MIN = 250;
-/** The errors of Node.js and Bun for a request that was never sent. */
-const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|ConnectionRefused)$/;
-
-/** The failure of one attempt. */
-export class Failure extends Error {
-  /** `unreachable` is the address of a node that has refused the connection, or whose name is unknown. */
-  constructor(readonly wire: WireError, cause?: unknown, readonly unreachable?: string) {
-    super(wire.message, { cause });
-  }
-
-  get isUncertain(): boolean {
-    return isUncertain(this.wire);
-  }
-
-  /** A full namespace rejects a retry too, at any node. */
-  get isTemporary(): boolean {
-    return this.isUncertain || (isTemporary(this.wire) && this.wire.reason !== "memory_full");
-  }
-
-  /** `mayBeApplied` says whether any attempt of a write was uncertain. */
-  toError(mayBeApplied = false): RoomcastError {
-    const error = new RoomcastError(this.isUncertain ? "unavailable" : this.wire.code, this.message, this.cause);
-    return mayBeApplied ? new RoomcastError("unknown_outcome", `the request may have been applied: ${this.message}`, error) : error;
-  }
-}
+/** Some frameworks cache the responses of `fetch`. Workers with a compatibility date before 2024-11-11 reject the option. */
+const uncached = () => ("cache" in Request.prototype ? ({ cache: "no-store" } as const) : {});
 
 /** A failure that a node has reported, and not a proxy. */
 class Rejection extends Failure {}
@@ -62,7 +41,7 @@ export const sleep = (ms: number, signal?: AbortSignal): Promise<void> =>
   });
 
 function parseUrl(text: string): string {
-  const url = typeof text === "string" && URL.canParse(text) ? new URL(text) : undefined;
+  const url = URL.canParse(text) ? new URL(text) : undefined;
   if (url && /^https?:$/.test(url.protocol) && !url.username && !url.password) return url.origin + url.pathname.replace(/\/$/, "");
   throw new RoomcastError("invalid", "url is not valid; expected: addresses of the API port without credentials, such as http://127.0.0.1:4001");
 }
@@ -76,24 +55,26 @@ export class Http {
   readonly timeout: number;
   /** The time that an attempt gets even at the deadline. */
   readonly attemptMsMin: number;
+  /** The application's replacement for the global function. */
+  readonly fetch: ServerOptions["fetch"];
   readonly #urls: string[];
   readonly #headers: Record<string, string>;
-  readonly #fetch: ServerOptions["fetch"];
   /** Counts the changes of node. Workers allow no random numbers before the first request. */
   #turn?: number;
   /** Set after a node has turned out to be too old. Nothing is sent after that. */
   #mismatch?: Failure;
 
-  constructor({ url, token, timeout = TIMEOUT_MS, fetch }: ServerOptions) {
+  constructor({ url, token: given, timeout = TIMEOUT_MS, fetch }: ServerOptions) {
     checkCount("timeout", timeout, 1);
     this.timeout = timeout;
     this.attemptMsMin = Math.min(ATTEMPT_MS_MIN, timeout);
-    this.#urls = [url].flat().map(parseUrl);
+    this.#urls = [url].flat().flatMap((item) => String(item).split(",")).map(parseUrl);
     if (!this.#urls.length) throw new RoomcastError("invalid", "url must have at least one address");
+    const token = toText(given ?? "").trim();
     // The error of `fetch` would quote the token.
-    if (token && !/^[!-~]+$/.test(token.trim())) throw new RoomcastError("invalid", "token is not valid; expected: one token, without its name and scopes");
-    this.#headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token.trim()}` }) };
-    this.#fetch = fetch;
+    if (token && !/^[!-~]+$/.test(token)) throw new RoomcastError("invalid", "token is not valid; expected: one token, without its name and scopes");
+    this.#headers = { "content-type": "application/json", ...(token && { authorization: `Bearer ${token}` }) };
+    this.fetch = fetch;
   }
 
   /** Returns the time to wait after this many failures in a row. Each node is tried once without a pause. */
@@ -112,11 +93,10 @@ export class Http {
     if (this.#mismatch) throw this.#mismatch;
     const turn = (this.#turn ??= Math.floor(Math.random() * this.#urls.length));
     const url = this.#urls[turn % this.#urls.length] as string;
-    // Some frameworks cache the responses of `fetch`.
-    const init = { method: body ? "POST" : "GET", headers: this.#headers, body, signal, redirect: "manual", cache: "no-store" } as const;
+    const init = { method: body ? "POST" : "GET", headers: this.#headers, body, signal, redirect: "manual", ...uncached() } as const;
     let response: Response | undefined;
     try {
-      response = await (this.#fetch ?? fetch)(`${url}/v1/${route}${toSearch(query)}`, init);
+      response = await (this.fetch ?? fetch)(`${url}/v1/${route}${toSearch(query)}`, init);
       if (!response.ok) await readJson(response, url);
       const value = await read(response, url);
       const mismatch = this.#checkVersion(response, url);
@@ -125,7 +105,7 @@ export class Http {
       if (mismatch) console.error(mismatch.toError());
       return value;
     } catch (cause) {
-      const failure = cause instanceof Failure ? cause : toFailure(cause, url);
+      const failure = cause instanceof Failure ? cause : toFailure(cause, url, !response && !signal.aborted);
       const mismatch = response && failure instanceof Rejection && this.#checkVersion(response, url);
       if (mismatch && !failure.isUncertain && failure.wire.code !== "internal") throw mismatch;
       if (failure.isTemporary) this.leave(turn);
@@ -177,13 +157,6 @@ export class Http {
   }
 }
 
-function toFailure(cause: unknown, url: string): Failure {
-  const { message, code, cause: inner } = cause as { message?: string; code?: unknown; cause?: { code?: unknown } };
-  const reason = String(inner?.code ?? code);
-  if (UNSENT.test(reason)) return new Failure({ code: "unavailable", message: `cannot reach ${url}: ${reason}` }, cause, url);
-  return new Failure({ code: "unknown_outcome", message: `cannot reach ${url}: ${message}` }, cause);
-}
-
 /** Returns the body of a successful response. A proxy, or another kind of server, can respond with anything. */
 export async function readJson<Reply>(response: Response, url: string): Promise<Reply> {
   const { status } = response;
@@ -196,7 +169,5 @@ export async function readJson<Reply>(response: Response, url: string): Promise<
   }
   if (response.ok && body?.ok) return body as Reply;
   if (body?.ok === false && body.error?.code) throw new Rejection(body.error);
-  if ([413, 414, 431].includes(status)) throw new Failure({ code: "too_large", message: `the request or its list of rooms is too large for ${url}` });
-  const code = status >= 500 || status === 408 ? "unknown_outcome" : status === 429 ? "overloaded" : "invalid";
-  throw new Failure({ code, message: `${url} has responded with HTTP ${status}, but not as Roomcast's API does; expected: the API port of a node` });
+  throw fromStatus(status, url);
 }

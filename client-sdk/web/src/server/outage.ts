@@ -13,7 +13,7 @@ export class Outage {
 
   constructor(private readonly urlCount: number) {}
 
-  /** Records an attempt. `unreachable` is its address, if the request was never sent. */
+  /** Records an attempt. `unreachable` is its address, if no node was found there. */
   record({ unreachable }: { unreachable?: string | undefined }): void {
     if (!this.#urls.size) this.#since = performance.now();
     if (unreachable) this.#urls.add(unreachable);

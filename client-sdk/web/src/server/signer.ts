@@ -1,13 +1,12 @@
 import { SignJWT } from "jose/jwt/sign";
-import { importPKCS8 } from "jose/key/import";
 import { checkCount, checkOptions, checkText, RoomcastError } from "../errors.js";
 import { randomKey, roomList } from "../wire.js";
-import type { RoomTokenOptions, SignerOptions, TokenOptions, UserTokenOptions } from "./types.js";
+import { type Key, type Material, readPrivateKey, readSecret } from "./keys.js";
+import type { Id, KeyInput, RoomTokenOptions, SignerOptions, TokenOptions, UserTokenOptions } from "./types.js";
+import { readId } from "./values.js";
 
 /** A changed permission applies within this time, and a client renews its token only a few times per hour. */
 const SECONDS = 900;
-/** Nodes reject a shorter secret. */
-const SECRET_BYTES_MIN = 32;
 /** The signer sets these claims. `room_grant` would turn a login token into a room token. */
 const RESERVED = ["sub", "aud", "iss", "iat", "exp", "jti", "data", "room_grant"];
 /** An unknown option of a room token may be a misspelled limit. */
@@ -22,26 +21,25 @@ function checkNames(name: string, list: readonly string[], min: number): void {
 export class TokenSigner<Data = unknown> {
   readonly #options: SignerOptions;
   readonly #algorithm: string;
-  /** A PEM text is replaced at its first use. */
-  #key: Uint8Array | CryptoKey | string;
+  readonly #key: Key;
+  /** It is no promise, because that would belong to the request of the first call. */
+  #material?: Material;
 
   constructor(options: SignerOptions) {
     checkOptions(options);
     checkText("audience", options.audience);
-    const { secret, privateKey, algorithm = secret && "HS256" } = options;
-    if (!secret === !privateKey || !algorithm) throw new RoomcastError("invalid", "a signer needs either secret, or privateKey and algorithm");
-    // A file or a variable often ends with a line break, which nodes ignore.
-    const key = privateKey || new TextEncoder().encode(secret?.trim());
-    if (secret && ((key as Uint8Array).length < SECRET_BYTES_MIN || secret.trim().includes("\n"))) {
-      throw new RoomcastError("invalid", `secret must be one line of at least ${SECRET_BYTES_MIN} bytes`);
-    }
+    const { secret, privateKey } = options;
+    if (!secret === !privateKey) throw new RoomcastError("invalid", "a signer needs either secret or privateKey");
+    const key = secret ? readSecret(secret) : readPrivateKey(privateKey as KeyInput);
+    const { algorithm = key.algorithm } = options;
+    if (!algorithm) throw new RoomcastError("invalid", "nodes cannot verify this kind of key; expected: RSA, P-256, P-384, P-521 or Ed25519");
     this.#options = options;
     this.#algorithm = algorithm;
     this.#key = key;
   }
 
   /** Returns a login token. */
-  async user(identity: string, options: UserTokenOptions<Data> = {}): Promise<string> {
+  async user(identity: Id, options: UserTokenOptions<Data> = {}): Promise<string> {
     // `null` is a value of `data`, like any other.
     checkOptions(options && { ...options, data: undefined });
     const { data, claims = {} } = options;
@@ -51,7 +49,7 @@ export class TokenSigner<Data = unknown> {
   }
 
   /** Returns a token with which the user can join one room that the policy does not allow. */
-  async room(identity: string, room: string, options: RoomTokenOptions = {}): Promise<string> {
+  async room(identity: Id, room: string, options: RoomTokenOptions = {}): Promise<string> {
     roomList(room);
     checkOptions(options);
     const unknown = Object.keys(options).find((name) => !ROOM_OPTIONS.includes(name));
@@ -64,13 +62,13 @@ export class TokenSigner<Data = unknown> {
     return this.#sign(identity, { room_grant: grant }, options);
   }
 
-  async #sign(sub: string, claims: object, { seconds = SECONDS, id = randomKey() }: TokenOptions): Promise<string> {
-    checkText("identity", sub);
+  async #sign(identity: Id, claims: object, { seconds = SECONDS, id = randomKey() }: TokenOptions): Promise<string> {
+    const sub = readId("identity", identity);
     if (!Number.isInteger(seconds)) throw new RoomcastError("invalid", "seconds must be an integer");
-    const { audience, issuer, keyId } = this.#options;
+    const { audience, issuer, keyId = this.#key.id } = this.#options;
     const iat = Math.floor(Date.now() / 1000);
     try {
-      const key = typeof this.#key === "string" ? (this.#key = await importPKCS8(this.#key.trim(), this.#algorithm)) : this.#key;
+      const key = (this.#material ??= await this.#key.load(this.#algorithm));
       const token = new SignJWT({ ...claims, sub, aud: audience, iss: issuer, iat, exp: iat + seconds, jti: id });
       return await token.setProtectedHeader({ alg: this.#algorithm, kid: keyId }).sign(key);
     } catch (cause) {

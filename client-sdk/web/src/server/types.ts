@@ -3,11 +3,14 @@
 import type { RoomcastError } from "../errors.js";
 import type { AnyEvents, Deletion, Gap, RoomEvent } from "../types.js";
 
+/** An integer stands for its decimal text. */
+export type Id = string | number | bigint;
+
 export interface ServerOptions {
-  /** The API port of a load balancer, or those of several nodes, such as `http://127.0.0.1:4001`. */
-  url: string | readonly string[];
+  /** The API port of a load balancer, or those of several nodes, such as `http://127.0.0.1:4001`. Commas separate addresses too. */
+  url: string | URL | readonly (string | URL)[];
   /** A token of the cluster's `api_token_file`. */
-  token?: string;
+  token?: string | Uint8Array;
   /** The default is `/`. */
   namespace?: string;
   /** The time for a call with its retries, in milliseconds. The default is 30,000. */
@@ -18,11 +21,11 @@ export interface ServerOptions {
 
 export interface ServerPublishOptions<Data = unknown> {
   /** The idempotency key. The default is a random one. With `null`, there is none, and a retry can repeat the event. */
-  key?: string | null;
+  key?: Id | null;
   /** The members of these rooms do not receive the event. */
   except?: readonly string[];
   /** Publishes on behalf of a user. Readers get this `sender` with the origin `server`. */
-  sender?: { identity: string; data?: Data };
+  sender?: { identity: Id; data?: Data };
   /** Retries until the client's `timeout` even if no node accepts connections. By default, the call then fails within seconds. */
   waitForCluster?: boolean;
 }
@@ -65,15 +68,18 @@ export interface FollowOptions {
   signal?: AbortSignal;
 }
 
+/** A text or the bytes of a file, a JWK, a `CryptoKey`, or a `KeyObject` of Node.js. */
+export type KeyInput = string | Uint8Array | JsonWebKey | CryptoKey | { export(options: { format: "jwk" }): unknown };
+
 /** Has either `secret` or `privateKey`. */
 export interface SignerOptions {
-  /** A line of the cluster's `jwt_secret_file`. */
-  secret?: string;
-  /** A PKCS #8 key in PEM form, or an imported key. It needs `algorithm`. */
-  privateKey?: string | CryptoKey;
-  /** The default for a secret is `HS256`. */
+  /** A line of the cluster's `jwt_secret_file`, or the whole file, whose first secret signs. */
+  secret?: KeyInput;
+  /** A text is PEM or a JWK. The PEM text can have `\n` or spaces for its line breaks, or be in Base64. */
+  privateKey?: KeyInput;
+  /** The default follows from the key: `HS256`, `RS256`, `ES256`, `ES384`, `ES512` or `EdDSA`. */
   algorithm?: string;
-  /** The `kid` under which the nodes know the public key. */
+  /** The `kid` under which the nodes know the public key. The default is that of a JWK. */
   keyId?: string;
   /** The cluster's `jwt_audience`. */
   audience: string;
@@ -117,6 +123,13 @@ export interface RoomTokenOptions extends TokenOptions {
 export interface AnswersOptions {
   /** Readers consider a producer dead after this many milliseconds without a sign of life. The default is 30,000. */
   silenceMs?: number;
+  /**
+   * The most requests of one recording, including retries. With fewer, resumed tabs get the text in larger steps. The default is 40
+   * in Cloudflare Workers and for a client with its own `fetch`, and otherwise `Infinity`.
+   */
+  requestsMax?: number;
+  /** How long a recording may continue after its response has closed. The default is 25,000 in Cloudflare Workers, and otherwise `Infinity`. */
+  afterCloseMs?: number;
   /** Receives the error that has ended a recording or a resumed answer. The default is `console.error`. */
   onError?: (error: RoomcastError) => unknown;
 }
@@ -136,6 +149,6 @@ export interface Recording<Chunk> {
 /** The last chunk of an answer that cannot be completed. The AI SDK reports it as the chat's error. */
 export interface ErrorChunk {
   type: "error";
-  /** Begins with `answer_expired`, `answer_abandoned`, `answer_failed` or `answer_unavailable`, and a colon. */
+  /** Begins with `answer_expired`, `answer_abandoned`, `answer_failed`, `answer_limit` or `answer_unavailable`, and a colon. */
   errorText: string;
 }

@@ -1,4 +1,6 @@
 // The types of the server package. Each `@ts-expect-error` marks a mistake that they must catch.
+import { useChat } from "@ai-sdk/react";
+import { resumableChat } from "@roomcast/client/ai";
 import { Answers, ServerClient, TokenSigner } from "@roomcast/client/server";
 
 interface Events {
@@ -22,4 +24,7 @@ for await (const event of server.follow("a")) if (event.name === "chat") event.d
 await new TokenSigner<{ name: string }>({ secret: "", audience: "" }).user("ada", { data: { name: 1 } });
 // @ts-expect-error A token needs an audience.
 new TokenSigner({ secret: "" });
+declare const [privateKey, jwk]: [CryptoKey, { kty: "EC"; kid: string; d: string }];
+for (const key of [privateKey, jwk, new Uint8Array()]) await new TokenSigner({ privateKey: key, audience: "" }).user(7);
+useChat(resumableChat({ id: "id", messages: [], answerId: null }, { api: "/chat" }));
 new Answers(server).record("id", new ReadableStream<number>()).stream satisfies ReadableStream<number>;

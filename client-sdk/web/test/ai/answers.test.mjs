@@ -8,8 +8,8 @@ import { createUIMessageStreamResponse, DefaultChatTransport, streamText } from 
 import { MockLanguageModelV3 } from "ai/test";
 import { JSDOM } from "jsdom";
 import { createElement } from "react";
-import { becomes, concurrently, POLICY, range, serially, unique, until } from "./fixture.mjs";
-import { startCluster } from "./support/cluster.mjs";
+import { becomes, concurrently, POLICY, range, serially, unique, until } from "../fixture.mjs";
+import { startCluster } from "../support/cluster.mjs";
 
 const cluster = await startCluster({ policy: POLICY, members: 3, flags: ["--groups", "1"], settings: { retention_by_namespace: { "/brief": "2s" } } });
 after(cluster.stop);
@@ -157,7 +157,7 @@ concurrently("an answer", () => {
     let isDead = false;
     const [[chunks, model], id, errors] = [source(), unique("chat"), []];
     const mortal = connect({ fetch: (url, init) => (isDead ? Promise.resolve(new Response(null, { status: 400 })) : fetch(url, init)) });
-    const { stream, done } = new Answers(mortal, { silenceMs: 1500, onError: ({ code }) => errors.push(code) }).record(id, chunks);
+    const { stream, done } = new Answers(mortal, { silenceMs: 1500, requestsMax: Infinity, onError: ({ code }) => errors.push(code) }).record(id, chunks);
     const reader = (await until(() => new Answers(connect(), { silenceMs: 5000 }).resume(id))).getReader();
     const next = reader.read();
     await sleep(6000);
@@ -168,6 +168,26 @@ concurrently("an answer", () => {
     model.close();
     await done;
     assert.deepEqual([await readAll(stream), errors], [[delta("late")], ["invalid"]]);
+  });
+
+  it("outlasts an announced pause that is longer than the silence", async () => {
+    const [id, silenceMs] = [unique("chat"), 1500];
+    const { id: start } = await connect().publish(`answers:${id}`, "start", {});
+    await connect().publish(`answer:${id}`, "part", { start, number: 0, text: "1\n", pauseMs: 600_000 });
+    const resumed = readAll(await new Answers(connect(), { silenceMs }).resume(id));
+    await sleep(2 * silenceMs);
+    await connect().publish(`answer:${id}`, "part", { start, number: 1, text: "2\n", isLast: true });
+    assert.deepEqual(await resumed, [1, 2]);
+  });
+
+  it("ends with an error at its host's time limit", async () => {
+    const [[chunks, model], id, errors] = [source(), unique("chat"), []];
+    const answers = new Answers(connect(), { afterCloseMs: 100, onError: ({ code }) => errors.push(code) });
+    model.enqueue(delta("first"));
+    await answers.record(id, chunks, ANSWER).stream.cancel();
+    const [first, last] = await readAll(await answers.resume(id, ANSWER));
+    assert.deepEqual([first, last.errorText.split(":")[0]], [delta("first"), "answer_limit"]);
+    await becomes(() => errors, ["platform_limit"]);
   });
 
   it("is not returned for another ID, whether or not it has ended", async () => {
@@ -247,7 +267,7 @@ serially("500 answers of 50 tokens per second", () => {
       for (const { key } of JSON.parse(init.body ?? "{}").publishes ?? []) [events, keys] = [events + 1, keys + !!key];
       return fetch(url, init);
     };
-    const answers = new Answers(connect({ fetch: counting }), { onError: assert.ifError });
+    const answers = new Answers(connect({ fetch: counting }), { requestsMax: Infinity, onError: assert.ifError });
     const [began, prefix] = [performance.now(), unique("many")];
     const running = range(0, 500).map((number) => {
       const [chunks, model] = source();
