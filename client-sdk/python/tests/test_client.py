@@ -380,8 +380,9 @@ async def test_a_publish_whose_acknowledgement_is_lost_creates_one_event(
 
 @pytest.mark.parametrize("code", ["forbidden", "token_invalid"])
 async def test_a_rejected_retry_leaves_the_outcome_unknown(
-    cluster: Cluster, namespace: str, proxy: Proxy, code: str
+    cluster: Cluster, namespace: str, proxy: Proxy, code: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("roomcast.client._withdrawal.RETRYING_S", 0.2)
     tokens = [cluster.token(teams=["red"])]
     async with Listener(cluster, namespace, urls=proxy.url, token=lambda: tokens[-1]) as client:
         tokens.append(cluster.token() if code == "forbidden" else "nonsense")

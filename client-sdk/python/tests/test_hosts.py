@@ -1,11 +1,9 @@
 """A graceful stop of a real host loses no message, and the other servers notice a crash."""
 
 import asyncio
-import contextlib
 import json
 import os
 import signal
-import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -15,6 +13,7 @@ from celery import Celery
 
 from cluster import DEADLINE_S, Cluster, claim_ports, until
 from manager_world import Options, Peer, World, received, serve
+from nginx import is_listening
 from proxy import Proxy
 from roomcast.manager import _crashes
 from roomcast.manager._chunks import Chunk
@@ -103,12 +102,6 @@ def queueing(monkeypatch: pytest.MonkeyPatch) -> set[str]:
 async def assert_goodbye(scene: Scene, queueing: set[str]) -> None:
     await until(lambda: not queueing)
     assert scene.observer.connects == 1
-
-
-def is_listening(port: int) -> bool:
-    with contextlib.suppress(ConnectionRefusedError), socket.create_connection(("127.0.0.1", port)):
-        return True
-    return False
 
 
 @pytest.mark.parametrize("host", SERVERS)

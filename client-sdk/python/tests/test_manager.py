@@ -131,7 +131,7 @@ async def test_overload_delays_a_retry_and_a_node_without_progress_is_left(world
     async def publish(request: web.Request) -> web.Response:
         publishes.append((time.monotonic(), await request.text()))
         if len(publishes) > 1:
-            return web.json_response({"offset": "e.2.0"})
+            return web.json_response({"ok": True, "offset": "e.2.0"}, headers={HEADER: NEEDED})
         error = {"code": "overloaded", "message": "busy", "retry_after_ms": 300}
         return web.json_response({"error": error}, status=503, headers={HEADER: NEEDED})
 
@@ -307,12 +307,7 @@ async def test_limited_tokens_work_over_tls_and_clients_cannot_use_the_channel(
 
 
 def test_a_wrong_set_up_is_named() -> None:
-    for nodes in (
-        "redis://127.0.0.1:6379/0",
-        "http://127.0.0.1:4000",
-        "127.0.0.1",
-        "127.0.0.1:1,127.0.0.1:2",
-    ):
+    for nodes in ("redis://127.0.0.1:6379", "dns:///127.0.0.1:1", "127.0.0.1", "http://127.0.0.1:1/v1"):
         with pytest.raises(ValueError, match="HOST:PORT"):
             RoomcastManager(nodes, "acme")
     with pytest.raises(ValueError, match="channel is 'a,b'"):

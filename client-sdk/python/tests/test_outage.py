@@ -1,13 +1,14 @@
 """Only the first calls of an outage wait. The tests count attempts, each of which reads the token."""
 
 import asyncio
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 import socketio
@@ -17,6 +18,7 @@ from manager_world import Options, World, received, send, serve
 from proxy import Proxy
 from roomcast import AsyncPublisher, Publisher, PublishError, RoomcastError, _outage
 from roomcast.manager import AsyncRoomcastManager, _base, _library, _outbox
+from test_publisher import http_node
 
 WORKER = """
 import contextlib, sys, roomcast.manager
@@ -54,9 +56,9 @@ async def publish(kind: Any, nodes: list[str], **options: Any) -> None:
 async def test_a_publisher_stops_retrying_while_connections_are_refused(kind: Any, tmp_path: Path) -> None:
     with running(tmp_path, 1) as cluster:
         await cluster.ready()
-        cluster.nodes[0].kill()
         token = Mock(return_value=cluster.api_token)
-        with pytest.raises(PublishError):
+        cluster.nodes[0].kill()
+        with pytest.raises(PublishError, match=r"^unavailable.*ConnectionRefusedError"):
             await publish(kind, cluster.apis, token=token)
         assert token.call_count > 1
         token.reset_mock()
@@ -70,6 +72,18 @@ async def test_a_publisher_stops_retrying_while_connections_are_refused(kind: An
         cluster.nodes[0].start()
         await patient
         await publish(kind, cluster.apis, token=token)
+
+
+async def test_a_closed_idle_connection_and_an_unknown_host_are_certain_failures(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with http_node(AsyncMock(return_value=None)) as node:
+        publisher = AsyncPublisher(node)
+        await publisher.publish("room", "n")
+    monkeypatch.setattr(_outage, "REFUSED_MAX_S", 0)
+    monkeypatch.setattr("socket.getaddrinfo", Mock(side_effect=socket.gaierror("no such host")))
+    with pytest.raises(PublishError, match=r"^unavailable.*no such host"):
+        await publisher.publish("room", "n")
 
 
 async def test_a_publisher_rests_between_its_attempts_at_a_silent_cluster(

@@ -9,22 +9,21 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
-import grpc
 import pytest
 import trustme
+from aiohttp import web
 
 from cluster import DEADLINE_S, Cluster, running
 from listener import Listener
 from proxy import Proxy
 from roomcast import ALL, AsyncPublisher, Published, Publisher, PublishError, RoomcastError, Tls
-from roomcast._proto import api_pb2 as api
 from roomcast._version import HEADER, NEEDED
-
-STATED = HEADER, NEEDED
+from test_session import serving
 
 # Like a prefork server, it creates the publisher at import and uses it in threads of its workers.
 PREFORK = """
@@ -36,12 +35,6 @@ def work(_):
 with multiprocessing.get_context("fork").Pool(3) as pool:
     results = sum(pool.map(work, range(3)), [])
 print(len({each.offset for each in results}), sum(each.duplicate for each in results))
-"""
-PATCHED = """
-from gevent import monkey; monkey.patch_all()
-import sys, roomcast
-for node in sys.argv[1:]:
-    print(roomcast.Publisher(node).publish("room", "n").offset)
 """
 
 
@@ -120,35 +113,29 @@ def test_a_publish_blocks_no_other_greenlet(cluster: Cluster, namespace: str) ->
 
 
 @contextlib.asynccontextmanager
-async def grpc_node(publish: Any) -> AsyncIterator[str]:
-    """Serves only `Publish`, and yields the address."""
-    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
-    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
-    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-    await server.start()
-    try:
-        yield node
-    finally:
-        await server.stop(None)
+async def http_node(respond: Callable[[Any], Awaitable[str | dict[str, Any] | None]]) -> AsyncIterator[str]:
+    """Yields the address. `respond` takes a publish, and returns an error, its code, or None."""
 
+    async def publish(request: web.Request) -> web.Response:
+        body: object = {"ok": True, "offset": "e.1.0", "duplicate": False}
+        if error := await respond(await request.json()):
+            fields = {"code": error} if isinstance(error, str) else error
+            body = {"ok": False, "error": {"message": "failed", **fields}}
+        return web.json_response(body, status=503 if error else 200, headers={HEADER: NEEDED})
 
-async def test_a_greenlet_reaches_an_address_that_serves_only_grpc() -> None:
-    async def publish(_: object, context: Any) -> bytes:
-        await context.send_initial_metadata([STATED])
-        return api.PublishResponse(offset="e.1.0").SerializeToString()
-
-    async with grpc_node(publish) as node:
-        command = [sys.executable, "-c", PATCHED, node, f"ipv4:{node}"]
-        output = await asyncio.to_thread(subprocess.check_output, command, timeout=DEADLINE_S)
-    assert output.split() == [b"e.1.0"] * 2
+    node = SimpleNamespace(
+        attach=lambda app: app.router.add_post("/v1/publish", publish), shutdown=lambda: asyncio.sleep(0)
+    )
+    async with serving(node) as url:
+        yield url.removeprefix("http://")
 
 
 async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeypatch: Any) -> None:
-    async def reject(_: object, context: Any) -> None:
+    async def reject(_: object) -> str:
         await asyncio.sleep(0.02)
-        await context.abort(grpc.StatusCode.UNAVAILABLE, "busy", (("roomcast-code", "overloaded"), STATED))
+        return "overloaded"
 
-    async with grpc_node(reject) as node, AsyncPublisher(node, timeout=2) as publisher:
+    async with http_node(reject) as node, AsyncPublisher(node, timeout=2) as publisher:
         ends_at = time.monotonic() + 2
         monkeypatch.setattr("roomcast._retry.pause", lambda *_: max(ends_at - time.monotonic() - 0.005, 1e-2))
         with pytest.raises(PublishError) as raised:
@@ -161,9 +148,9 @@ async def test_a_retry_states_its_age_only_after_an_unknown_outcome(kind: Any) -
     codes = ["key_expired", "overloaded", "unknown_outcome", "overloaded"]
     ages: list[int] = []
 
-    async def reject(request: bytes, context: Any) -> None:
-        ages.append(api.PublishRequest.FromString(request).age_ms)
-        await context.abort(grpc.StatusCode.UNAVAILABLE, "failed", (("roomcast-code", codes.pop()), STATED))
+    async def reject(request: Any) -> str:
+        ages.append(request.get("age_ms", 0))
+        return codes.pop()
 
     async def publish(node: str) -> None:
         if kind is AsyncPublisher:
@@ -173,7 +160,7 @@ async def test_a_retry_states_its_age_only_after_an_unknown_outcome(kind: Any) -
             with kind(node, timeout=DEADLINE_S) as publisher:
                 await asyncio.to_thread(publisher.publish, "a", "n")
 
-    async with grpc_node(reject) as node:
+    async with http_node(reject) as node:
         with pytest.raises(PublishError, match=r"^unknown_outcome.*key_expired"):
             await publish(node)
     assert 0 == ages[0] == ages[1] < ages[2] < ages[3]
@@ -214,8 +201,6 @@ def test_permanent_failures_are_raised(cluster: Cluster, namespace: str) -> None
             publisher.publish([], "n")
         with pytest.raises(TypeError, match="contains a set"):
             publisher.publish("room", "n", {1})
-    with pytest.raises(ValueError, match="HOST:PORT"):
-        Publisher(cluster.urls)
 
 
 def test_the_token_file_can_be_rotated(
@@ -250,12 +235,13 @@ async def test_tls_verifies_the_node(namespace: str, tmp_path: Path) -> None:
             await client.join("room")
             await publisher.publish("room", "n", 1)
             await publisher.publish("room", "n", "excluded", exclude=str(client.id))
-            with Publisher(
-                node.apis, namespace=namespace, token=node.api_token, tls=Tls(ca_file)
-            ) as blocking:
+            url, tls = f"https://{node.apis[0]}", Tls(ca_data=ca_file.read_text())
+            with Publisher(url, namespace=namespace, token=node.api_token, tls=tls) as blocking:
                 blocking.publish("room", "n", 2)
             await client.expect(1, 2)
-        with pytest.raises(PublishError, match="unknown_outcome"):
-            Publisher(node.apis, token=node.api_token, tls=Tls(), timeout=0.5).publish("room", "n")
-        with pytest.raises(RoomcastError, match="unavailable"):
-            await Listener(node, namespace, timeout=0.5).__aenter__()
+        with pytest.raises(PublishError, match=r"^unavailable.*certificate verify failed"):
+            Publisher(url, token=node.api_token).publish("room", "n")
+        with pytest.raises(PublishError, match=r"^unavailable.*may need TLS"):
+            Publisher(node.apis, token=node.api_token).publish("room", "n")
+        with pytest.raises(RoomcastError, match=r"^unavailable.*certificate verify failed"):
+            await asyncio.wait_for(Listener(node, namespace, timeout=3600).__aenter__(), DEADLINE_S)

@@ -6,7 +6,6 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
-import grpc
 import pytest
 import socketio
 from aiohttp import web
@@ -14,9 +13,10 @@ from aiohttp import web
 from cluster import DEADLINE_S
 from roomcast import AsyncPublisher, Client, Publisher, PublishError, RoomcastError, _retry
 from roomcast._proto import backend_pb2 as protocol
-from roomcast._version import HEADER, NEEDED
+from roomcast._version import NEEDED
 from roomcast.backend._operations import Operations
 from roomcast.backend._values import Failed
+from test_publisher import http_node
 from test_session import serving
 
 TIMEOUT_S = 5000
@@ -44,22 +44,13 @@ def test_an_invalid_retry_time_is_ignored(value: object) -> None:
 
 
 async def test_a_publisher_waits_for_the_retry_time_within_its_timeout(pauses: list[float]) -> None:
-    times = ["1000000", "6000000"]
-
-    async def publish(_: bytes, context: Any) -> None:
-        metadata = ("roomcast-code", "overloaded"), ("grpc-retry-pushback-ms", times.pop(0)), (HEADER, NEEDED)
-        await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "busy", metadata)
-
-    methods: Any = {"Publish": grpc.unary_unary_rpc_method_handler(publish)}
-    server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler("roomcast.v1.Api", methods)])
-    node = f"127.0.0.1:{server.add_insecure_port('127.0.0.1:0')}"
-    await server.start()
-    try:
-        async with AsyncPublisher(node, timeout=TIMEOUT_S, attempt_timeout=DEADLINE_S) as publisher:
-            with pytest.raises(PublishError, match=r"^overloaded") as raised:
-                await asyncio.wait_for(publisher.publish("room", "n"), DEADLINE_S)
-    finally:
-        await server.stop(None)
+    respond = AsyncMock(
+        side_effect=[{"code": "overloaded", "retry_after_ms": ms} for ms in (10**6, 6 * 10**6)]
+    )
+    async with http_node(respond) as node:
+        publisher = AsyncPublisher(node, timeout=TIMEOUT_S, attempt_timeout=DEADLINE_S)
+        with pytest.raises(PublishError, match=r"^overloaded") as raised:
+            await asyncio.wait_for(publisher.publish("room", "n"), DEADLINE_S)
     assert (pauses, pickle.loads(pickle.dumps(raised.value)).retry_after) == ([1250], 6000)
 
 
@@ -98,13 +89,7 @@ async def test_a_client_waits_for_the_retry_times_of_handshakes_and_requests(
 async def test_a_failing_token_function_does_not_hide_an_unknown_outcome(
     monkeypatch: pytest.MonkeyPatch, kind: Any, code: str
 ) -> None:
-    first: Any = grpc.RpcError()
-    first.trailing_metadata, first.details = lambda: [("roomcast-code", code)], lambda: "no leader"
-    first.initial_metadata = lambda: [(HEADER, NEEDED)]
-    method = Mock(side_effect=first, with_call=Mock(side_effect=first))
-    channel = Mock(unary_unary=Mock(return_value=method))
-    monkeypatch.setattr("grpc.insecure_channel", lambda *_: channel)
-    monkeypatch.setattr("grpc.aio.insecure_channel", lambda *_: channel)
+    monkeypatch.setattr("roomcast._pool.Pool.post", Mock(side_effect=RoomcastError(code, "no leader")))
     cause = OSError("no token")
     publisher = kind("127.0.0.1:1", token=Mock(side_effect=["token", cause]), timeout=TIMEOUT_S)
     with pytest.raises((PublishError, OSError)) as raised:
@@ -120,7 +105,7 @@ async def test_a_failing_token_function_does_not_hide_an_unknown_outcome(
 async def test_an_operation_that_needs_its_call_keeps_an_unknown_outcome(
     monkeypatch: pytest.MonkeyPatch, first: str, last: str
 ) -> None:
-    link = Mock()
+    link = Mock(loop=None)
     link.calls.running = {1: Mock(stream=link.stream, namespace="")}
     monkeypatch.setattr(Operations, "_attempt", AsyncMock(side_effect=Failed(first, "the call is not open")))
     with pytest.raises(Failed) as raised:

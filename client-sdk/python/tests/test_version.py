@@ -14,8 +14,7 @@ from aiohttp import web
 
 from cluster import DEADLINE_S, until
 from roomcast import AsyncPublisher, Backend, Client, Disconnected, Publisher, PublishError, RoomcastError
-from roomcast._grpc import Endpoints
-from roomcast._proto import api_pb2 as api
+from roomcast._endpoints import Endpoints
 from roomcast._proto import backend_pb2 as protocol
 from roomcast._version import HEADER
 from roomcast.manager._connection import Channel
@@ -45,10 +44,6 @@ async def grpc_port(version: str | None, codes: list[str | None]) -> AsyncIterat
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "no", (*stated, ("roomcast-code", code)))
         await context.send_initial_metadata(stated)
 
-    async def publish(_: bytes, context: Any) -> bytes:
-        await begin(context)
-        return api.PublishResponse(offset="e.1.0").SerializeToString()
-
     async def serve(messages: Any, context: Any) -> AsyncIterator[bytes]:
         await begin(context)
         yield protocol.ToBackend(welcome={}).SerializeToString()
@@ -58,7 +53,6 @@ async def grpc_port(version: str | None, codes: list[str | None]) -> AsyncIterat
                 return
 
     services: Any = {
-        "roomcast.v1.Api": {"Publish": grpc.unary_unary_rpc_method_handler(publish)},
         "roomcast.v1.Backend": {"Serve": grpc.stream_stream_rpc_method_handler(serve)},
     }
     server = grpc.aio.server(handlers=[grpc.method_handlers_generic_handler(*it) for it in services.items()])
@@ -90,7 +84,7 @@ async def http_port(version: str | None, codes: list[str | None]) -> AsyncIterat
 
 @contextlib.asynccontextmanager
 async def publishing(kind: str, version: str | None, codes: list[str | None]) -> AsyncIterator[Publish]:
-    async with (http_port if kind == "manager" else grpc_port)(version, codes) as node:
+    async with http_port(version, codes) as node:
         if kind == "async":
             async with AsyncPublisher(node, timeout=DEADLINE_S) as publisher:
                 yield lambda: publisher.publish("room", "n")

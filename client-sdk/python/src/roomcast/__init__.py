@@ -6,7 +6,7 @@
 - `manager`: connects python-socketio and Flask-SocketIO servers to each other, in place of Redis.
 """
 
-from ._grpc import Tls
+from ._endpoints import Tls
 from ._results import Disconnected, Published, PublishError, RoomcastError
 from ._targets import ALL
 from .backend import Ack, Backend, Handshake, Refused, on

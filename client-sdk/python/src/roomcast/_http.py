@@ -1,45 +1,81 @@
 """Calls the API port with the standard library's HTTP client.
 
-Unlike gRPC, that client survives a fork, and gevent and eventlet make it cooperative.
+Unlike gRPC, that client survives a fork, and shows whether a request was sent. gevent and eventlet make it
+cooperative.
 """
 
+import contextlib
 import http.client
 import json
 import ssl
+import time
 from typing import Any
-from urllib.parse import urlsplit
 
 from . import _retry, _version
-from ._grpc import Endpoints, Tls
+from ._endpoints import Endpoints, Tls, context
 from ._outage import Unreachable
 from ._results import RoomcastError
 
 IDLE_MAX_S = 20
 """A connection that was unused for longer is replaced, because the node or a firewall may have dropped it."""
+BODY_BYTES_MAX = 8 << 20
+"""No node accepts a larger request."""
 RESPONSE_BYTES_MAX = 64 << 10
 
-_PERMANENT = {400: "invalid", 401: "unauthenticated", 403: "forbidden", 404: "not_found", 413: "too_large"}
+_EXPECTED = "expected a response from a node's API port"
+# The codes of a proxy's responses. Any other status below 500 is `invalid`.
+_CODES = {
+    401: "unauthenticated",
+    403: "forbidden",
+    404: "not_found",
+    408: "unavailable",
+    413: "too_large",
+    429: "rate_limited",
+}
 
 
 class NotFromNode(Unreachable):
     """A proxy or another service has responded, without a node's error body."""
 
 
-def is_host_and_port(node: str) -> bool:
+def connect(node: str, tls: Tls | None, timeout: float) -> http.client.HTTPConnection:
+    """Raises `unavailable`, because no request was sent."""
     try:
-        address = urlsplit(f"//{node}")
-        return bool(address.netloc == node and address.hostname and address.port)
-    except ValueError:
+        if tls:
+            opened: http.client.HTTPConnection = http.client.HTTPSConnection(
+                node, timeout=timeout, context=context(tls)
+            )
+        else:
+            opened = http.client.HTTPConnection(node, timeout=timeout)
+        with contextlib.ExitStack() as cleanup:
+            cleanup.callback(opened.close)
+            opened.connect()
+            cleanup.pop_all()
+    except (OSError, ValueError) as error:
+        raise failure("unavailable", error) from None
+    return opened
+
+
+def is_usable(opened: http.client.HTTPConnection, used_at: float) -> bool:
+    """A request on a connection that its node has closed would fail with an unknown outcome."""
+    if not opened.sock or time.monotonic() - used_at > IDLE_MAX_S:
         return False
+    timeout = opened.sock.gettimeout()
+    try:
+        opened.sock.settimeout(0)
+        opened.sock.recv(1)
+    except (BlockingIOError, ssl.SSLWantReadError):
+        opened.sock.settimeout(timeout)
+        return True
+    except OSError:
+        pass
+    return False
 
 
-def connection(node: str, tls: Tls | None, timeout: float) -> http.client.HTTPConnection:
-    if not tls:
-        return http.client.HTTPConnection(node, timeout=timeout)
-    context = ssl.create_default_context(cafile=tls.ca_file)
-    # Python 3.13 rejects a CA without `keyUsage`, which gRPC and the nodes accept.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    return http.client.HTTPSConnection(node, timeout=timeout, context=context)
+def post(opened: http.client.HTTPConnection, path: str, body: bytes, headers: dict[str, str]) -> None:
+    """A node or a proxy rejects an oversized body without reading it, so its response is read anyway."""
+    with contextlib.suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+        opened.request("POST", path, body, headers)
 
 
 def headers(endpoints: Endpoints) -> dict[str, str]:
@@ -49,10 +85,12 @@ def headers(endpoints: Endpoints) -> dict[str, str]:
 def result(opened: http.client.HTTPConnection, endpoints: Endpoints, node: str) -> Any:
     """Returns the JSON of a response with the status 200, or raises."""
     with _successful(opened, endpoints, node) as received:
-        body = json.loads(received.read(RESPONSE_BYTES_MAX))
-    if isinstance(body, dict) and body.get("ok") is True:
-        endpoints.version.note(node, received.getheader(_version.HEADER))
-    return body
+        text = received.read(RESPONSE_BYTES_MAX)
+    with contextlib.suppress(ValueError):
+        if isinstance(body := json.loads(text), dict) and body.get("ok") is True:
+            endpoints.version.note(node, received.getheader(_version.HEADER))
+            return body
+    raise NotFromNode("unknown_outcome", f"the response is {text[:40]!r}; {_EXPECTED}")
 
 
 def stream(opened: http.client.HTTPConnection, endpoints: Endpoints, node: str) -> http.client.HTTPResponse:
@@ -82,6 +120,9 @@ def failure(code: str, cause: Exception) -> RoomcastError:
     """Converts an exception of a request. A silent node may only be slow."""
     if isinstance(cause, RoomcastError):
         return cause
+    if type(cause) is http.client.BadStatusLine:
+        # The peer has not understood the request.
+        return Unreachable("unavailable", f"the response is not HTTP/1.1; {_EXPECTED}, which may need TLS")
     kind = RoomcastError if isinstance(cause, TimeoutError) else Unreachable
     return kind(code, f"{type(cause).__name__}: {cause}")
 
@@ -94,7 +135,8 @@ def _rejection(received: http.client.HTTPResponse) -> RoomcastError:
         retry_after = _retry.seconds(error.get("retry_after_ms")) or retry_after
         reason = error.get("reason")
     except (ValueError, LookupError, TypeError):
-        kind, code = NotFromNode, _PERMANENT.get(received.status, "unknown_outcome")
-        message = f"HTTP status {received.status}; expected a response from a node's API port"
+        is_rejected = 300 <= received.status < 500
+        kind, code = NotFromNode, _CODES.get(received.status, "invalid" if is_rejected else "unknown_outcome")
+        message = f"HTTP status {received.status} {received.reason}; {_EXPECTED}"
     # The next node need not be unavailable too.
     return kind(code, message, retry_after=None if code == "unavailable" else retry_after, reason=reason)

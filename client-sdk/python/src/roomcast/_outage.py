@@ -14,6 +14,8 @@ REFUSED_MAX_S = 2
 """In this time, several attempts reach different nodes behind a load balancer."""
 OUTAGE_MEMORY_S = 30
 """A publisher assumes that an outage has ended if no call has failed for this long."""
+SLOW_S = 0.25
+"""A node that rejects a publish at once needs less time, even across a continent."""
 REST_FACTOR = 2
 """In an outage, a process spends at most a third of its time waiting for silent nodes."""
 
@@ -80,14 +82,16 @@ class Breaker:
     def responded(self) -> None:
         self._error, self._responded_at = None, time.monotonic()
 
-    def failed(self, error: RoomcastError, started_at: float, attempt_timeout: float) -> None:
-        """A call that fails while the cluster responds to others is no outage."""
+    def failed(self, error: RoomcastError, started_at: float, attempt_s: float) -> None:
+        """A call that fails while the cluster responds to others is no outage.
+
+        Only slow attempts cause a rest. A quick rejection may concern one namespace, and costs no time.
+        """
         if started_at < self._responded_at:
             return
         self._error, self._failed_at = error, time.monotonic()
-        # A refused connection costs no time, so the next call may try again.
-        probe_s = 0 if isinstance(error, Unreachable) else min(self._failed_at - started_at, attempt_timeout)
-        self._rest_s = REST_FACTOR * probe_s
+        is_slow = attempt_s >= SLOW_S and not isinstance(error, Unreachable)
+        self._rest_s = REST_FACTOR * attempt_s if is_slow else 0
         self._rests_until = self._failed_at + self._rest_s
 
 

@@ -1,9 +1,16 @@
 """Converts between Python values and JSON with attachments."""
 
+import contextlib
+import datetime
+import enum
 import json
 import re
 from collections.abc import Callable, Sequence
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
+
+Default = Callable[[Any], object]
 
 _STRING_OR_NOT_FINITE = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")|NaN|-?Infinity')
 
@@ -19,22 +26,39 @@ def dumps(value: object, **options: Any) -> str:
     return text if text.isascii() else text.encode(errors="backslashreplace").decode()
 
 
-def detach(value: object) -> tuple[str, list[bytes]]:
+def _converted(value: object, default: Default | None) -> object:
+    """The application's function comes first, so that it can choose another format."""
+    if default:
+        with contextlib.suppress(TypeError):
+            return default(value)
+    match value:
+        case datetime.date() | datetime.time():
+            return value.isoformat()
+        # JavaScript would round a decimal number.
+        case Decimal() | UUID():
+            return str(value)
+        case enum.Enum():
+            return value.value
+    expected = "JSON values, bytes, or a `default` function that converts it"
+    raise TypeError(f"an argument contains a {type(value).__name__}; expected {expected}")
+
+
+def detach(value: object, default: Default | None = None) -> tuple[str, list[bytes]]:
     """Returns JSON with placeholders, and its attachments."""
     attachments: list[bytes] = []
 
     def placeholder(item: object) -> object:
-        if not isinstance(item, bytes | bytearray):
-            raise TypeError(f"an argument contains a {type(item).__name__}; expected JSON values or bytes")
+        if not isinstance(item, bytes | bytearray | memoryview):
+            return _converted(item, default)
         attachments.append(bytes(item))
         return {"_placeholder": True, "num": len(attachments) - 1}
 
     return dumps(value, default=placeholder, separators=(",", ":")), attachments
 
 
-def encode(args: Sequence[object]) -> dict[str, Any]:
+def encode(args: Sequence[object], default: Default | None = None) -> dict[str, Any]:
     """Returns the fields `args` and `attachments`."""
-    text, attachments = detach(args)
+    text, attachments = detach(args, default)
     return {"args": text, "attachments": attachments}
 
 

@@ -3,7 +3,6 @@
 import random
 import re
 from collections.abc import Iterator
-from typing import Any
 
 from ._results import PublishError, RoomcastError
 
@@ -33,10 +32,6 @@ def from_node(node: str, error: RoomcastError) -> RoomcastError:
 def seconds(value: object, *, per_second: int = 1000) -> float | None:
     """Parses a retry time, which is in milliseconds by default. Ignores an invalid one."""
     return int(str(value)) / per_second if re.fullmatch(r"[0-9]{1,10}", str(value)) else None
-
-
-def grpc_retry_after(error: Any) -> float | None:
-    return seconds(dict(tuple(error.trailing_metadata() or ())).get("grpc-retry-pushback-ms"))
 
 
 def pause(usual: float, retry_after: float | None) -> float:

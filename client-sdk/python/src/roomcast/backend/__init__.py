@@ -8,12 +8,14 @@
 - `_socket_ids`: recognizes a socket's private room.
 - `_link`: opens one stream after the other, and stops gracefully.
 - `_stream`: one stream.
+- `_grpc`: opens a channel, and reads the metadata of its calls.
 """
 
-from .._grpc import MESSAGE_BYTES_MAX, ApiToken, Tls
+from .._endpoints import ApiToken, Tls
 from .._proto import api_pb2 as api
 from .._proto import backend_pb2 as protocol
 from ._backend import Backend
+from ._grpc import MESSAGE_BYTES_MAX
 from ._handlers import ERROR_CHARACTERS_MAX, on
 from ._link import REDIAL_PAUSE_S
 from ._values import Ack, Handshake, Joined, Refused, event

@@ -4,15 +4,16 @@ import enum
 from collections.abc import Awaitable, Iterable
 from typing import Any
 
-from .. import _checks, _targets
-from .._grpc import ApiToken, Endpoints, Tls
+from .. import _checks, _payload, _targets
+from .._checks import Name, Names
+from .._endpoints import ApiToken, Endpoints, Tls
 from .._proto import adopt
 from .._proto import api_pb2 as api
 from .._proto import backend_pb2 as protocol
 from ._link import Link
 from ._operations import Operations, detach
 from ._socket_ids import is_socket_id
-from ._values import Joined, Refused, event
+from ._values import Joined, Refused
 
 
 class _Default(enum.Enum):
@@ -41,7 +42,7 @@ class Backend:
         self.__link = Link(self)
         self.__operations = Operations(self.__link)
 
-    def admit(self, *args: Any, **kwargs: Any) -> str | bool | Awaitable[str | bool]:
+    def admit(self, *args: Any, **kwargs: Any) -> Name | bool | Awaitable[Name | bool]:
         """Override it as `admit(self, auth)` or `admit(self, auth, handshake)`; see `Handshake`.
 
         Returns the client's identity, or True to admit the client with the identity of its token, if any.
@@ -49,6 +50,10 @@ class Backend:
         client retries.
         """
         raise NotImplementedError("a backend must override admit()")
+
+    def json_default(self, value: Any) -> object:
+        """Override it to convert a value that JSON lacks, like `default` of `json.dumps`."""
+        raise TypeError
 
     async def connected(self, call: int, socket: api.RemoteSocket) -> None:
         """Called whenever a socket is bound to this backend, so possibly several times per socket.
@@ -64,7 +69,7 @@ class Backend:
         """
 
     async def join(
-        self, call: int, rooms: str | Iterable[str], *, after: str | _Default | None = _Default.ABSENT
+        self, call: int, rooms: Names, *, after: str | _Default | None = _Default.ABSENT
     ) -> Joined:
         """Joins the call's socket to rooms, and replays their retained events after the offset `after`.
 
@@ -82,7 +87,7 @@ class Backend:
         # A client may store this offset before the replay arrives, so it must not be that of the join.
         return {"ok": True, "offset": after or done.offset, "complete": done.complete}
 
-    async def leave(self, call: int, rooms: str | Iterable[str]) -> None:
+    async def leave(self, call: int, rooms: Names) -> None:
         """Removes the call's socket from rooms."""
         await self.operate(call, leave={"rooms": _checks.names("rooms", rooms)})
 
@@ -91,9 +96,9 @@ class Backend:
         call: int,
         name: str,
         *args: object,
-        to: str | Iterable[str] | _targets.Everyone | _Default = _Default.ABSENT,
-        exclude: str | Iterable[str] = (),
-        key: str | None = None,
+        to: Names | _targets.Everyone | _Default = _Default.ABSENT,
+        exclude: Names = (),
+        key: Name | None = None,
     ) -> str:
         """Emits an event once, to the call's socket or to the rooms `to`, and returns its offset.
 
@@ -107,7 +112,8 @@ class Backend:
         if not running and "*" in self.namespace:
             raise ValueError(f"an emit with the call 0 needs one namespace, not the pattern {self.namespace}")
         target = _targets.target("to", to, exclude)
-        emit = protocol.Operation.Emit(target=target, event=event(name, *args), key=_checks.key(key))
+        key, payload = _checks.key(key), _payload.encode(args, self.json_default)
+        emit = protocol.Operation.Emit(target=target, event=api.Event(name=name, **payload), key=key)
         if running and not running.namespace:
             return await self.operate(call, emit=emit)
         # Only an emit on behalf of the server can be repeated safely through another stream.
@@ -137,7 +143,7 @@ class Backend:
         nodes: str | Iterable[str],
         *,
         token: ApiToken = None,
-        tls: Tls | None = None,
+        tls: Tls | bool | None = None,
         grace_period: float = 20,
     ) -> None:
         """Serves until `stop` or a cancellation. Raises gRPC's error if the token or namespace is rejected.

@@ -7,6 +7,7 @@ import logging
 import time
 from collections.abc import Callable
 from typing import Any, Protocol, TypeVar
+from uuid import UUID
 
 from .. import _payload
 from .._callbacks import resolve
@@ -44,6 +45,7 @@ class Application(Protocol):
     namespace: str
 
     def admit(self, *args: Any) -> object: ...
+    def json_default(self, value: Any) -> object: ...
     def connected(self, call: int, socket: api.RemoteSocket) -> object: ...
     def disconnected(self, socket: str) -> object: ...
 
@@ -119,7 +121,9 @@ class Handlers:
                 return {"accept": {"identity": _identity(await self._run(backend.admit, *args))}}
             case "event":
                 result = await self._event(call)
-                answer = _payload.encode(result.args if isinstance(result, Ack) else [result])
+                answer = _payload.encode(
+                    result.args if isinstance(result, Ack) else [result], backend.json_default
+                )
                 return {"answer": {**answer, "after": call.emitted}}
             case "connected":
                 sockets[call.socket] = message.connected.connection, call.namespace
@@ -172,6 +176,8 @@ def _identity(result: object) -> object:
         raise Refused("forbidden", "the backend has rejected the client")
     if result is True:
         return None
+    if isinstance(result, int | UUID) and result:
+        return str(result)
     if not isinstance(result, str | bytes) or not result:
         found = f"the type {type(result).__name__}" if result else repr(result)
         raise TypeError(f"admit() has returned {found}; expected an identity, True or False")

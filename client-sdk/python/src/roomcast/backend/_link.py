@@ -10,8 +10,9 @@ from collections.abc import Callable
 import grpc
 
 from .. import _retry
-from .._grpc import Endpoints
+from .._endpoints import Endpoints
 from .._proto import backend_pb2 as protocol
+from . import _grpc
 from ._calls import Call, Calls
 from ._handlers import Application, Handlers
 from ._stream import Stream
@@ -41,11 +42,13 @@ class Link:
         self._backend = backend
         self._handlers = Handlers(backend)
         self._changed = asyncio.Event()
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self.loop: asyncio.AbstractEventLoop | None = None
         self._dialing: asyncio.Task[None] | None = None
         self._stopping = False
         self._waiting_operations = 0
         self._last_call = 0
+        # The failure of each node that was logged since the last Welcome.
+        self._last_errors: dict[str, str | None] = {}
         self._next_warning = 0.0
 
     @property
@@ -59,19 +62,19 @@ class Link:
 
     def stop(self) -> None:
         self._stopping = True
-        if loop := self._loop:
+        if loop := self.loop:
             # Another thread may have closed the loop just now.
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(self._changed.set)
 
     async def run(self, endpoints: Endpoints, grace_period: float) -> None:
-        if self._loop:
+        if self.loop:
             # The application may start the next run without waiting for the one that it has cancelled.
             await asyncio.sleep(0)
-            if self._loop and not self._stopping:
+            if self.loop and not self._stopping:
                 raise RuntimeError("this backend is already running; create another one")
-            await self._until(lambda: not self._loop)
-        self._changed, self._loop = asyncio.Event(), asyncio.get_running_loop()
+            await self._until(lambda: not self.loop)
+        self._changed, self.loop = asyncio.Event(), asyncio.get_running_loop()
         dialing = self._dialing = asyncio.create_task(self._dial(endpoints))
         dialing.add_done_callback(lambda _: self._changed.set())
         try:
@@ -80,7 +83,7 @@ class Link:
             try:
                 await self._finish(dialing, grace_period)
             finally:
-                self._loop, self._stopping = None, False
+                self.loop, self._stopping = None, False
                 self._changed.set()
         if dialing.done() and not dialing.cancelled():
             dialing.result()
@@ -96,7 +99,9 @@ class Link:
             await self._until(lambda: self._is_serving or not self.is_active)
         finally:
             self._waiting_operations -= 1
-            self._changed.set()
+            # In a long outage, each operation that gives up would otherwise wake all others.
+            if not self._waiting_operations:
+                self._changed.set()
 
     async def _until(self, condition: Callable[[], object]) -> None:
         while not condition():
@@ -122,7 +127,7 @@ class Link:
             await asyncio.wait([*tasks, dialing], timeout=CANCEL_WAIT_S)
 
     async def _dial(self, endpoints: Endpoints) -> None:
-        last_errors: dict[str, str | None] = {}
+        self._last_errors.clear()
         for node in itertools.cycle(endpoints.nodes):
             # During a stop, a stream is opened only for the operations of the remaining handlers.
             await self._until(lambda: not self._stopping or self._waiting_operations)
@@ -130,14 +135,14 @@ class Link:
             try:
                 await self._serve(endpoints, node)
             except grpc.aio.AioRpcError as error:
-                endpoints.note_failure(node, error)
+                _grpc.note_failure(endpoints, node, error)
                 endpoints.version.require()
                 if error.code() in _PERMANENT:
                     raise
-                if last_errors.get(node) != (details := error.details()):
+                if self._last_errors.get(node) != (details := error.details()):
                     _logger.warning("%s: the stream to %s failed: %s", self._backend.name, node, details)
-                last_errors[node] = details
-                retry_after = _retry.grpc_retry_after(error)
+                self._last_errors[node] = details
+                retry_after = _grpc.retry_after(error)
             await asyncio.sleep(_retry.pause(REDIAL_PAUSE_S, retry_after))
 
     async def _serve(self, endpoints: Endpoints, node: str) -> None:
@@ -163,6 +168,7 @@ class Link:
     def _receive(self, stream: Stream, message: protocol.ToBackend) -> None:
         name, namespace = self._backend.name, self._backend.namespace
         if message.HasField("welcome"):
+            self._last_errors.clear()
             if not self._stopping:
                 print(f"{name}: serving {namespace} through node {message.welcome.node_id}", flush=True)
             self._changed.set()

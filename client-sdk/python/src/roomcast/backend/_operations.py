@@ -10,6 +10,7 @@ import time
 import uuid
 
 from .. import _retry
+from .._callbacks import on_own_loop
 from .._proto import api_pb2 as api
 from .._proto import backend_pb2 as protocol
 from ._calls import Call
@@ -38,8 +39,14 @@ class Operations:
             raise Failed("invalid", _CALL_ENDED)
         return self._link.calls.running[number]
 
+    @property
+    def _loop(self) -> asyncio.AbstractEventLoop | None:
+        return self._link.loop
+
+    @on_own_loop
     async def run(self, operation: protocol.Operation) -> api.PublishResponse:
         if not operation.call:
+            await self._wait_for_stream(OPERATION_TIMEOUT_S)
             return await self._attempt(operation)
         call, may_be_applied = self.call(operation.call), False
         if call.stream is self._link.stream:
@@ -57,6 +64,7 @@ class Operations:
             raise
         return await self.run_for_server(detached, may_be_applied=may_be_applied)
 
+    @on_own_loop
     async def run_for_server(
         self, operation: protocol.Operation, *, may_be_applied: bool = False
     ) -> api.PublishResponse:
@@ -67,9 +75,7 @@ class Operations:
         is_idempotent = is_logged_emit or operation.WhichOneof("what") in _IDEMPOTENT
         deadline, delays = time.monotonic() + OPERATION_TIMEOUT_S, _retry.delays()
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(deadline - time.monotonic()):
-                    await self._link.wait_for_stream()
+            await self._wait_for_stream(deadline - time.monotonic())
             try:
                 return await self._attempt(operation)
             except Failed as error:
@@ -82,8 +88,14 @@ class Operations:
                     raise
             await asyncio.sleep(delay)
 
+    async def _wait_for_stream(self, seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._link.wait_for_stream()
+
     async def _attempt(self, operation: protocol.Operation) -> api.PublishResponse:
-        if not (stream := self._link.stream):
+        # A stream without a Welcome may have no connection, and would leave the outcome unknown.
+        if not (stream := self._link.stream) or not stream.is_welcomed:
             raise Failed("unavailable", "the backend is not connected to a node")
         number = operation.number = self._last_number = self._last_number + 1
         stream.send(operation=operation)

@@ -8,9 +8,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 
-from .._grpc import MESSAGE_BYTES_MAX, Endpoints
+from .._endpoints import Endpoints
 from .._proto import adopt
 from .._proto import backend_pb2 as protocol
+from . import _grpc
+from ._grpc import MESSAGE_BYTES_MAX
 from ._values import Failed
 
 
@@ -44,7 +46,7 @@ class Stream:
         self, endpoints: Endpoints, node: str, receive: Callable[["Stream", protocol.ToBackend], None]
     ) -> None:
         """Passes the Welcome and the calls to `receive`. Each stream has a new connection."""
-        async with endpoints.async_channel(node) as channel:
+        async with _grpc.channel(endpoints, node) as channel:
             serve = channel.stream_stream(
                 "/roomcast.v1.Backend/Serve",
                 protocol.FromBackend.SerializeToString,
@@ -53,7 +55,7 @@ class Stream:
             call = serve(self._messages(), metadata=endpoints.metadata())
             async for message in call:
                 if message.HasField("welcome"):
-                    endpoints.note_response(node, await call.initial_metadata())
+                    _grpc.note_response(endpoints, node, await call.initial_metadata())
                     endpoints.version.require()
                     self.is_welcomed = True
                     receive(self, message)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import ssl
 import time
 import uuid
@@ -10,8 +11,9 @@ from functools import partial
 from typing import Any, Self, TypeVar
 from urllib.parse import urlsplit
 
-from .. import _checks, _retry
-from .._callbacks import T
+from .. import _checks, _payload, _retry
+from .._callbacks import T, on_own_loop
+from .._checks import Name, Names
 from .._results import Disconnected, Published, PublishError, RoomcastError
 from ._connection import Connection
 from ._events import Event, Gap
@@ -23,6 +25,8 @@ from ._socket import Transport
 from ._store import Store
 
 _RESERVED_AUTH = frozenset({"ack", "meta", "offset", "pid", "recovery", "subscriber"})
+# A query can have commas too.
+_NEXT_URL = re.compile(r",(?=\s*\w+://)")
 _Handler = TypeVar("_Handler", bound=Callable[[Event], object])
 
 
@@ -31,7 +35,7 @@ class Client:
 
     Every callback may be a plain function or a coroutine function.
 
-    - `urls`: one URL, or a list of nodes. `namespace` and `path` are as in Socket.IO.
+    - `urls`: one URL, or those of several nodes. `namespace` and `path` are as in Socket.IO.
     - `on_gap`: receives each `Gap`, in order with the handlers.
     - `rooms`: the rooms that `async with` joins. It raises the errors of `join`.
     - `token`: a JWT, or a function that is called for each connect and before the token expires.
@@ -44,6 +48,7 @@ class Client:
       limit.
     - `queue_bytes_max`: the limit for unhandled events. The client discards further events, and resumes
       when the handlers have caught up. Events that are not stored are then lost.
+    - `default`: converts a value that JSON lacks, or raises `TypeError`, as for `json.dumps`.
 
     A reconnect with another identity starts a new session and reports a gap. Pending requests then fail
     with `user_changed`, or with `unknown_outcome` if the server may have received them. After a restore
@@ -56,7 +61,7 @@ class Client:
         *,
         on_gap: Callable[[Gap], object],
         namespace: str = "/",
-        rooms: str | Iterable[str] = (),
+        rooms: Names = (),
         token: Token = None,
         room_token: RoomToken | None = None,
         auth: Mapping[str, object] | None = None,
@@ -67,6 +72,7 @@ class Client:
         ssl_context: ssl.SSLContext | None = None,
         timeout: float = 30,
         queue_bytes_max: int = 16 << 20,
+        default: _payload.Default | None = None,
     ) -> None:
         if not callable(on_gap):
             raise TypeError(f"on_gap is {on_gap!r}; expected a function that takes a Gap")
@@ -77,8 +83,14 @@ class Client:
         self._initial_rooms = _checks.names("rooms", rooms, may_be_empty=True)
         self._rooms = Rooms(self._inbox, self._initial_rooms, room_token, timeout)
         self._session = Session(
-            [_checked_url(url) for url in _checks.names("urls", urls)],
-            Transport(_checks.namespace(namespace), path, headers or {}, ssl_context),
+            [_checked_url(url) for each in _checks.names("urls", urls) for url in _NEXT_URL.split(each)],
+            Transport(
+                _checks.namespace(namespace),
+                path,
+                headers or {},
+                ssl_context,
+                _checks.function("default", default),
+            ),
             self._inbox,
             self._rooms,
             auth={**(auth or {}), **({} if subscriber is None else {"subscriber": subscriber})},
@@ -86,7 +98,6 @@ class Client:
             timeout=timeout,
             keep=store is not None or subscriber is not None,
         )
-        self._membership = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
         self._error_reported = False
 
@@ -94,6 +105,11 @@ class Client:
     def id(self) -> str | None:
         """The socket's ID, which changes only when the session is lost."""
         return self._session.id
+
+    @property
+    def _loop(self) -> asyncio.AbstractEventLoop | None:
+        """The event loop that has started the client. Requests may also come from other loops."""
+        return self._task.get_loop() if self._task else None
 
     @property
     def connected(self) -> bool:
@@ -125,7 +141,7 @@ class Client:
         task = self._task = asyncio.create_task(self._run())
         task.add_done_callback(lambda _: self._session.changed.set())
         try:
-            async with self._deadline("unavailable"):
+            async with self._deadline(lambda: "unavailable"):
                 await self._connection()
             if missing := [name for name in self._initial_rooms if name not in self._inbox.received.rooms]:
                 await self.join(missing)
@@ -157,28 +173,32 @@ class Client:
         self._error_reported = True
         self._started().result()
 
-    async def join(self, rooms: str | Iterable[str], *, after: str | None = None) -> None:
+    @on_own_loop
+    async def join(self, rooms: Names, *, after: str | None = None) -> None:
         """Joins rooms. The rooms that are not in `self.rooms` first replay their events after `after`."""
         names = _checks.names("rooms", rooms)
         if after is not None and not is_offset(after := without_boundary(after)):
             raise ValueError(f"after is {after!r}; expected the offset of an event")
         self._started()
-        async with self._membership:
+        async with self._turn() as timeout:
             with self._rooms.adding(names, after):
-                await self._retry(partial(self._rooms.join, names))
+                await self._retry(partial(self._rooms.join, names), timeout)
 
-    async def leave(self, room: str) -> None:
+    @on_own_loop
+    async def leave(self, room: Name) -> None:
         """Leaves a room. Its events that are already queued are still handled."""
-        async with self._membership:
-            await self._retry(partial(self._rooms.leave, room))
+        [name] = _checks.names("room", [room])
+        async with self._turn() as timeout:
+            await self._retry(partial(self._rooms.leave, name), timeout)
 
+    @on_own_loop
     async def publish(
         self,
-        rooms: str | Iterable[str],
+        rooms: Names,
         event: str,
         *args: object,
-        exclude: str | Iterable[str] = (),
-        key: str | None = None,
+        exclude: Names = (),
+        key: Name | None = None,
     ) -> Published:
         """Publishes the event once, also across reconnects, or raises `PublishError`."""
         key = _checks.key(key) or uuid.uuid4().hex
@@ -201,7 +221,7 @@ class Client:
                 raise
 
         try:
-            ack = await self._retry(attempt)
+            ack = await self._retry(attempt, self._timeout)
         except RoomcastError as error:
             if isinstance(error, Disconnected) and not may_be_applied:
                 raise
@@ -210,12 +230,14 @@ class Client:
             raise PublishError("unknown_outcome", "the session was lost, and the key with it", key)
         return Published(ack["offset"], ack.get("duplicate", False))
 
+    @on_own_loop
     async def call(self, event: str, *args: object) -> Any:
         """Emits an event at most once. Returns its acknowledgement, or raises the error in it."""
         connection = await self._connection_of_user()
-        async with self._deadline("unknown_outcome"):
+        async with self._deadline(lambda: "unknown_outcome"):
             return await connection.request(event, *args)
 
+    @on_own_loop
     async def emit(self, event: str, *args: object) -> None:
         """Emits an event at most once, without an acknowledgement."""
         await (await self._connection_of_user()).emit(event, *args)
@@ -226,13 +248,23 @@ class Client:
         return self._task
 
     @contextlib.asynccontextmanager
-    async def _deadline(self, code: str) -> AsyncIterator[None]:
+    async def _turn(self) -> AsyncIterator[float]:
+        """Waits for the earlier joins and leaves, and yields the time that remains for this one.
+
+        Without a connection, that wait counts, so that the calls of an outage do not time out one by one.
+        """
+        deadline = time.monotonic() + self._timeout
+        async with self._rooms.changing:
+            yield self._timeout if self.connected else deadline - time.monotonic()
+
+    @contextlib.asynccontextmanager
+    async def _deadline(self, code: Callable[[], str], timeout: float | None = None) -> AsyncIterator[None]:
         try:
-            async with asyncio.timeout(self._timeout):
+            async with asyncio.timeout(self._timeout if timeout is None else timeout):
                 yield
         except TimeoutError:
             cause = "the request has not succeeded" if self.connected else self._session.last_failure
-            raise RoomcastError(code, f"timed out after {self._timeout} s: {cause}") from None
+            raise RoomcastError(code(), f"timed out after {self._timeout} s: {cause}") from None
 
     async def _connection(self) -> Connection:
         while not self._started().done():
@@ -248,7 +280,7 @@ class Client:
 
     async def _connection_of_user(self) -> Connection:
         user = self._session.user.number
-        async with self._deadline("unavailable"):
+        async with self._deadline(lambda: "unavailable"):
             connection = await self._connection()
         self._check_user(user)
         return connection
@@ -257,18 +289,19 @@ class Client:
         if user != self._session.user.number:
             raise RoomcastError("user_changed", "the client has reconnected as another user")
 
-    async def _retry(self, attempt: Callable[[Connection], Awaitable[T]]) -> T:
-        delays = _retry.delays()
-        deadline, may_be_applied = time.monotonic() + self._timeout, False
-        async with self._deadline("unknown_outcome"):
+    async def _retry(self, attempt: Callable[[Connection], Awaitable[T]], timeout: float) -> T:
+        delays, deadline = _retry.delays(), time.monotonic() + timeout
+        code, may_be_applied = "unavailable", False
+        async with self._deadline(lambda: "unknown_outcome" if may_be_applied else code, timeout):
             while True:
                 connection = await self._connection()
+                was_uncertain, may_be_applied = may_be_applied, True
                 try:
                     return await attempt(connection)
                 except RoomcastError as error:
                     if error.code not in _retry.TEMPORARY:
                         raise
-                    may_be_applied |= error.code in _retry.OUTCOME_UNKNOWN
+                    code, may_be_applied = error.code, was_uncertain or error.code in _retry.OUTCOME_UNKNOWN
                     delay = _retry.pause(next(delays), error.retry_after)
                     if error.retry_after and not may_be_applied and time.monotonic() + delay >= deadline:
                         raise
@@ -287,7 +320,7 @@ class Client:
 
 
 def _checked_url(url: str) -> str:
-    parts = urlsplit(url)
+    parts = urlsplit(url := url.strip())
     if parts.scheme not in ("http", "https", "ws", "wss") or not parts.hostname or parts.port == 0:
         raise ValueError(f"the URL {url!r} is invalid; expected http://HOST:PORT or https://HOST:PORT")
     if parts.path not in ("", "/"):

@@ -93,7 +93,7 @@ class Connection:
         return frames
 
     def _encode(self, kind: Kind, data: object, ack_id: int | None = None) -> list[Frame]:
-        return _packets.encode(kind, self._transport.namespace, data, ack_id)
+        return _packets.encode(kind, self._transport.namespace, data, ack_id, self._transport.default)
 
     def _receive(self, frame: Frame) -> None:
         if self.ended.is_set():

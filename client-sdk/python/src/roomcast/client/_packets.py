@@ -28,8 +28,10 @@ class Kind(enum.IntEnum):
 _BINARY = {Kind.EVENT: Kind.BINARY_EVENT, Kind.ACK: Kind.BINARY_ACK}
 
 
-def encode(kind: Kind, namespace: str, data: object, ack_id: int | None) -> list[Frame]:
-    text, attachments = ("", []) if data is None else _payload.detach(data)
+def encode(
+    kind: Kind, namespace: str, data: object, ack_id: int | None, default: _payload.Default | None
+) -> list[Frame]:
+    text, attachments = ("", []) if data is None else _payload.detach(data, default)
     header = str(kind.value)
     if count := len(attachments):
         if kind not in _BINARY:

@@ -115,6 +115,10 @@ class Position:
         offsets = [room.after for name in names if (room := self.rooms.get(name)) and room.after]
         return min(offsets, key=_order, default=None)
 
+    def through(self, name: str) -> str | None:
+        """The offset up to which the client has a room's events."""
+        return room.after or room.through if (room := self._room(name)) else None
+
     def wants(self, offset: str, names: Sequence[str]) -> bool:
         """Whether a replayed event is new to the client."""
         if offset in self.early or self._precedes_start(offset, names):

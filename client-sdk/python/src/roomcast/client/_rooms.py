@@ -17,7 +17,8 @@ from ._connection import Connection, checked
 from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import is_offset
-from ._tokens import claim
+from ._tokens import claim, text
+from ._withdrawal import Withdrawal
 
 # The node's limit. Further rooms need a join.
 CONNECT_ROOMS_MAX = 1000
@@ -26,7 +27,7 @@ CONNECT_BYTES_MAX = 8 << 10
 # The shortest time between two renewals of a room's token.
 RENEWAL_INTERVAL_S = 1
 
-RoomToken = Callable[[str], str | Awaitable[str | None] | None]
+RoomToken = Callable[[str], str | bytes | Awaitable[str | bytes | None] | None]
 
 _logger = logging.getLogger("roomcast.client")
 
@@ -39,7 +40,11 @@ class Rooms:
         self._initial = initial
         self._room_token = room_token
         self._timeout = timeout
+        # Joins and leaves run one at a time.
+        self.changing = asyncio.Lock()
         self._adding: list[str] = []
+        # The rooms that a policy has taken away, each with the offset at which it continues.
+        self._withdrawn: dict[str, tuple[Withdrawal, str | None]] = {}
         # The rooms whose leave may have been applied without an acknowledgement so far.
         self._leaving: set[str] = set()
         # The rooms whose removal the current connection's replay will announce.
@@ -90,6 +95,7 @@ class Rooms:
             self._inbox.advance(self._inbox.received.with_leave(name))
 
         self._leaving.add(name)
+        self._withdrawn.pop(name, None)
         await connection.request("leave", name, on_ack=on_ack)
 
     async def restore(self, connection: Connection) -> None:
@@ -115,7 +121,21 @@ class Rooms:
                     except Exception as error:  # noqa: BLE001 - the token callback can raise anything
                         _logger.warning("the token of the room %r was not renewed: %r", name, error)
 
-    def observe(self, event: Event) -> None:
+    async def regain(self, connection: Connection) -> None:
+        """Joins the withdrawn rooms again once the policy allows them. Runs until it is cancelled."""
+        while True:
+            await asyncio.sleep(RENEWAL_INTERVAL_S)
+            for name, (withdrawal, after) in list(self._withdrawn.items()):
+                if withdrawal.retry_at > time.monotonic():
+                    continue
+                async with self.changing:
+                    if name in self._withdrawn and withdrawal.postpone():
+                        self._inbox.advance(self._inbox.received.with_rooms([name], after))
+                        await self._restore(connection, [name], None, after)
+                    else:
+                        self._withdrawn.pop(name, None)
+
+    def observe(self, event: Event, *, is_deliberate: bool) -> None:
         """Turns the server's notices about rooms into gaps."""
         position = self._inbox.received
         match event:
@@ -129,7 +149,7 @@ class Rooms:
                 names = [name for name in position.rooms if name in names and name not in self._leaving]
                 # An event to a room comes from the application.
                 if names and position.rooms.keys().isdisjoint(event.rooms):
-                    self._remove(names)
+                    self._remove(names, is_final=is_deliberate)
 
     def keep_only(self, current: set[str]) -> None:
         """Reports the rooms from which the server has removed the client while it was away."""
@@ -137,7 +157,7 @@ class Rooms:
         kept = current | position.pending | self._leaving | self.removed
         # Without an offset, a backend has handled the join, and may have used another name.
         if names := [name for name, room in position.rooms.items() if room and name not in kept]:
-            self._remove(names)
+            self._remove(names, is_final=False)
 
     def _is_settled(self, name: str) -> bool:
         position = self._inbox.received
@@ -157,8 +177,16 @@ class Rooms:
                 await connection.request("leave", name)
         self._schedule([name], token)
 
-    def _remove(self, names: Sequence[str]) -> None:
-        self._inbox.advance(self._inbox.received.without_rooms(names), Gap("removed", tuple(names)))
+    def _remove(self, names: Sequence[str], *, is_final: bool) -> None:
+        """Reports each room once. Only a permission of the policy is asked for again, and no room token."""
+        position, new = self._inbox.received, [name for name in names if name not in self._withdrawn]
+        for name in names:
+            _, expiry = self._renewals.get(name, (0, 0))
+            if is_final or 0 < expiry < math.inf:
+                self._withdrawn.pop(name, None)
+            elif name in new:
+                self._withdrawn[name] = Withdrawal(), position.through(name)
+        self._inbox.advance(position.without_rooms(names), Gap("removed", tuple(new)) if new else None)
 
     async def _repeat_leave(self, connection: Connection, name: str) -> None:
         try:
@@ -176,7 +204,7 @@ class Rooms:
         shared, single = [], []
         for name in names:
             async with asyncio.timeout(self._timeout):
-                token = await resolve(self._room_token(name)) if self._room_token else None
+                token = text(await resolve(self._room_token(name))) if self._room_token else None
             if not token and self._inbox.received.after([name]):
                 shared.append(name)
             else:
@@ -199,7 +227,7 @@ class Rooms:
             elif after:
                 await self._restore(connection, names, token, None)
             else:
-                self._remove(names)
+                self._remove(names, is_final=bool(token) or error.code != "forbidden")
 
     async def _join(
         self, connection: Connection, names: list[str], token: str | None, after: str | None
@@ -220,6 +248,8 @@ class Rooms:
             complete = fields.get("complete") is True and position.can_replay(after)
         else:
             complete = all(name in self._adding for name in position.pending.intersection(names))
+        for name in names:
+            self._withdrawn.pop(name, None)
         offset = fields["offset"] if is_offset(fields.get("offset")) else None
         if offset and not complete:
             position = position.with_epoch(names, offset)

@@ -19,8 +19,10 @@ from ._events import Event, Gap
 from ._inbox import Inbox
 from ._position import epoch_of, is_offset
 from ._rooms import Rooms
-from ._socket import Transport
+from ._socket import Transport, Untrusted
+from ._tokens import text
 from ._user import User
+from ._withdrawal import Withdrawal
 
 CONNECT_TIMEOUT_S = 10
 FINISH_TIMEOUT_S = 5
@@ -30,7 +32,7 @@ RENEWAL_INTERVAL_S = 1
 # A shorter connection without events counts as a failed attempt, as when a backend's connect handler fails.
 STABLE_S = 1
 
-Token = str | Callable[[], str | Awaitable[str]] | None
+Token = str | bytes | Callable[[], str | bytes | Awaitable[str | bytes]] | None
 
 _logger = logging.getLogger("roomcast.client")
 
@@ -50,7 +52,8 @@ class Session:
     ) -> None:
         """With `keep`, the session stays recoverable after the client has stopped."""
         self.id: str | None = None
-        self.error: Disconnected | None = None
+        self.error: RoomcastError | None = None
+        """The rejection with which requests fail. Only a `Disconnected` is final."""
         self.last_failure = "no node has responded"
         self.changed = asyncio.Event()
         self.user = User()
@@ -64,6 +67,7 @@ class Session:
         self._keep = keep
         self._has_sent_connect = False
         self._has_replaced_token = False
+        self._withdrawal: Withdrawal | None = None
         # The rooms that the current connection has named in its connect.
         self._named: list[str] = []
         # The client's offset before the first event of the current connection.
@@ -83,6 +87,7 @@ class Session:
         urls = itertools.cycle(random.sample(self._urls, len(self._urls)))
         # A draining node names a retry time too, which must not delay the move to another node.
         retry_at: dict[str, float] = {}
+        untrusted: set[str] = set()
         while True:
             if (url := next(urls)) in retry_at:
                 await asyncio.sleep(retry_at.pop(url) - time.monotonic())
@@ -95,12 +100,19 @@ class Session:
                 self.last_failure = f"{url}: {error!r}"
                 if isinstance(error, RoomcastError):
                     retry_at[url] = time.monotonic() + _retry.pause(0, error.retry_after)
+                if isinstance(error, Untrusted):
+                    untrusted.add(url)
+                # No wait helps a first connect whose TLS settings fit no node.
+                if not self.id and untrusted.issuperset(self._urls):
+                    connection.end(Disconnected("unavailable", self.last_failure))
             except asyncio.CancelledError:
                 if self._has_session.is_set() or (self._named and not self._keep):
                     await self._finish(connection)
                 raise
             finally:
                 await connection.close()
+            if connection.error and await self._outlasts(connection.error):
+                continue
             if connection.error and not self._tries_new_token(connection.error):
                 self.error = connection.error
                 self.changed.set()
@@ -114,6 +126,24 @@ class Session:
             if connection is self._ready and was_useful:
                 delays = _retry.delays()
             await asyncio.sleep(next(delays))
+
+    async def _outlasts(self, error: Disconnected) -> bool:
+        """Waits for the next attempt if a change of the cluster's document can explain the rejection."""
+        # A namespace that the policy no longer lists has no code of its own.
+        is_withdrawn = error.code in ("forbidden", "token_invalid") or error.message == "Invalid namespace"
+        # A user without a token has signed out.
+        is_withdrawn |= error.code == "token_missing" and not self.user.has_identity
+        if not (is_withdrawn and self.id):
+            return False
+        withdrawal = self._withdrawal = self._withdrawal or Withdrawal()
+        if not withdrawal.postpone():
+            return False
+        _logger.warning("the server has rejected the client, which keeps trying: %s", error)
+        self.error = RoomcastError(error.code, error.message)
+        self.changed.set()
+        await asyncio.sleep(withdrawal.retry_at - time.monotonic())
+        self.error = None
+        return True
 
     def _tries_new_token(self, error: Disconnected) -> bool:
         """A restore revokes all earlier tokens, including one that the client has just fetched."""
@@ -154,12 +184,17 @@ class Session:
         await self._rooms.restore(connection)
         self._ready = connection
         self.changed.set()
-        renewals = self._renew(connection), self._rooms.renew_tokens(connection)
+        renewals = (
+            self._renew(connection),
+            self._rooms.renew_tokens(connection),
+            self._rooms.regain(connection),
+        )
         await _first(self._inbox.drained.wait(), self._report_progress(connection), *renewals)
 
     async def _fetch_token(self) -> None:
         if self._token is not None:
-            self._auth["token"] = await resolve(self._token()) if callable(self._token) else self._token
+            token = await resolve(self._token()) if callable(self._token) else self._token
+            self._auth["token"] = text(token)
 
     async def _renew(self, connection: Connection) -> None:
         """Retries until the node accepts a new token or closes the connection."""
@@ -234,7 +269,7 @@ class Session:
             rooms, sender, stored = tuple(meta["rooms"]), meta.get("sender"), meta.get("stored", True)
             at = meta.get("at")
             event = Event(str(name), tuple(args), meta["offset"], rooms, meta["origin"], sender, stored, at)
-            self._rooms.observe(event)
+            self._rooms.observe(event, is_deliberate=meta.get("reason") == "removed")
             if not (notice and event.name.startswith("roomcast:")):
                 reply = None if ack_id is None else partial(connection.acknowledge, ack_id)
                 self._inbox.add(event, meta.get("resume"), reply, size)
@@ -264,7 +299,7 @@ class Session:
             # A position that version 0.3.0 has stored has no offset before its first event.
             self._inbox.advance(replace(self._inbox.received, resume=start))
         self._first_offset = self._inbox.received.resume
-        self.id, self._has_replaced_token = session["id"], False
+        self.id, self._has_replaced_token, self._withdrawal = session["id"], False, None
         self._has_session.set()
 
 

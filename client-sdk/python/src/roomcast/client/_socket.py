@@ -14,7 +14,7 @@ from urllib.parse import urlsplit, urlunsplit
 
 import aiohttp
 
-from .. import _retry
+from .. import _payload, _retry
 from .._results import RoomcastError
 
 MESSAGE_BYTES_MAX = 8 << 20
@@ -25,12 +25,17 @@ _OPEN, _CLOSE, _PING, _PONG, _MESSAGE = "01234"
 Frame = str | bytes
 
 
+class Untrusted(ConnectionError):
+    """The node's certificate was rejected."""
+
+
 @dataclass(frozen=True)
 class Transport:
     namespace: str
     path: str
     headers: Mapping[str, str]
     ssl_context: ssl.SSLContext | None
+    default: _payload.Default | None
 
 
 class Socket:
@@ -54,6 +59,8 @@ class Socket:
                 ssl=transport.ssl_context or True,
                 max_msg_size=MESSAGE_BYTES_MAX,
             )
+        except aiohttp.ClientConnectorCertificateError as error:
+            raise Untrusted(str(error)) from error
         except aiohttp.ClientError as error:
             headers = getattr(error, "headers", None) or {}
             if retry_after := _retry.seconds(headers.get("Retry-After"), per_second=1):

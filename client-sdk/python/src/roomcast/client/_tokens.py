@@ -1,8 +1,13 @@
-"""Reads a JWT without verifying it."""
+"""Takes the application's JWTs, and reads them without verifying them."""
 
 import base64
 import json
 from typing import Any
+
+
+def text(token: Any) -> Any:
+    """Some libraries return a token as bytes."""
+    return token.decode() if isinstance(token, bytes) else token
 
 
 def claim(token: object, name: str) -> Any:

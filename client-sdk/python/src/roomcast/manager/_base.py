@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from typing import Any, Generic, TypeVar
 
 from .. import _outage
-from .._grpc import ApiToken, Endpoints, Tls
+from .._endpoints import ApiToken, Endpoints, Tls
 from .._results import RoomcastError
 from . import _library
 from ._connection import Channel
@@ -48,7 +48,7 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         json: Any = None,
         *,
         token: ApiToken = None,
-        tls: Tls | None = None,
+        tls: Tls | bool | None = None,
         timeout: float | None = None,
     ) -> None:
         """Connects at the first use. The arguments from `channel` to `json` are those of `RedisManager`.
@@ -59,9 +59,8 @@ class Base(BaseManager, Generic[_Event]):  # type: ignore[misc]
         Without a `timeout`, that takes 15 seconds, 2 seconds if no node accepts a connection, and no time
         if the channel is full.
 
-        `nodes` has the `HOST:PORT` of API ports. A load balancer must forward TCP or HTTP/1.1, and proxy
-        variables are ignored. `token` and `tls` are those of `Publisher`. A rejected token or a closed
-        namespace counts as an outage, and the token is read again for each attempt.
+        `nodes`, `token` and `tls` are those of `Publisher`. A rejected token or a closed namespace counts as
+        an outage, and the token is read again for each attempt.
 
         Each server process holds one `follow` stream. A node allows 256 streams per channel, or 48 for a
         token that is limited to the channel's namespace.

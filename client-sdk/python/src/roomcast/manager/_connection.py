@@ -3,6 +3,7 @@
 import http.client
 import json
 import logging
+import math
 import os
 import random
 import socket
@@ -12,11 +13,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from .. import _http, _outage, _retry
-from .._grpc import Endpoints
+from .._endpoints import Endpoints
 from .._results import RoomcastError
 
 SILENCE_MAX_S = 5
 """A node that is silent for longer counts as hung. An idle stream has a progress mark every 3 s."""
+LATE_S = 3
+"""Even on a busy machine, a sleeping thread wakes within this time."""
 ERROR_LOG_INTERVAL_S = 30
 
 
@@ -29,9 +32,7 @@ class Channel:
     timeout: float | None
 
     def __post_init__(self) -> None:
-        for node in self.endpoints.nodes:
-            if not _http.is_host_and_port(node):
-                raise ValueError(f"a node is {node!r}; expected the HOST:PORT of its API port")
+        self.endpoints.require_ports()
 
 
 class Connection:
@@ -40,10 +41,10 @@ class Connection:
     def __init__(self, channel: Channel, logger: logging.Logger, purpose: str) -> None:
         self.stopped = False
         """Ends the loop that uses this connection."""
-        self.stall: RoomcastError | None = None
-        """The last failure, if the application's calls must not wait for the cluster."""
-        self.is_down = False
-        """Whether even an exit must not wait: the cluster rejects this process, or the timeout has passed."""
+        self._stall: RoomcastError | None = None
+        self._is_down = False
+        # A later retry shows that the process was frozen or idle, so the failures so far are outdated.
+        self._retry_by = math.inf
         self._channel = channel
         self._logger = logger
         self._purpose = purpose
@@ -55,6 +56,16 @@ class Connection:
         self._delays = _retry.delays()
         _CONNECTIONS.add(self)
 
+    @property
+    def stall(self) -> RoomcastError | None:
+        """The last failure, if the application's calls must not wait for the cluster."""
+        return self._stall if time.monotonic() < self._retry_by else None
+
+    @property
+    def is_down(self) -> bool:
+        """Whether even an exit must not wait: the cluster rejects this process, or the timeout has passed."""
+        return self._is_down and self.stall is not None
+
     def post(self, path: str, body: object) -> Any:
         """Returns the JSON of a successful response, or raises."""
         return _http.result(self._send(path, body), self._channel.endpoints, self._nodes[0])
@@ -64,26 +75,30 @@ class Connection:
         return _http.stream(self._send(path, None), self._channel.endpoints, self._nodes[0])
 
     def _send(self, path: str, body: object) -> http.client.HTTPConnection:
-        self._channel.endpoints.version.require()
-        if time.monotonic() - self._used_at > _http.IDLE_MAX_S:
+        endpoints, used_at = self._channel.endpoints, self._used_at
+        if (now := time.monotonic()) >= self._retry_by:
+            self._forget_failures()
+        self._used_at, self._retry_by = now, math.inf
+        endpoints.version.require()
+        headers = _http.headers(endpoints)
+        if not (self._http and _http.is_usable(self._http, used_at)):
             self.close()
-        self._used_at = time.monotonic()
-        self._http = self._http or _http.connection(
-            self._nodes[0], self._channel.endpoints.tls, SILENCE_MAX_S
-        )
-        headers = _http.headers(self._channel.endpoints)
+            self._http = _http.connect(self._nodes[0], endpoints.tls, SILENCE_MAX_S)
+        # After `Connection: close`, only the response would know the socket.
+        self._socket = self._http.sock
         if body is None:
             self._http.request("GET", path, headers=headers)
         else:
-            self._http.request("POST", path, json.dumps(body).encode(), headers)
-        # After `Connection: close`, only the response would know the socket.
-        self._socket = self._http.sock
+            _http.post(self._http, path, json.dumps(body).encode(), headers)
         return self._http
 
     def succeeded(self) -> None:
         if self._failures:
             self._logger.info("roomcast: %s %s works again", self._purpose, self._channel.namespace)
-            self._failures, self.stall, self.is_down, self._delays = None, None, False, _retry.delays()
+            self._forget_failures()
+
+    def _forget_failures(self) -> None:
+        self._failures, self._stall, self._is_down, self._delays = None, None, False, _retry.delays()
 
     def failed(self, cause: Exception) -> RoomcastError:
         """Logs a failure, and selects the next node. The next request opens a new connection."""
@@ -99,8 +114,8 @@ class Connection:
         failures.add(cause)
         # One node's rejection is not final, because the nodes reload a token file at different times.
         is_rejected = error.code not in _retry.TEMPORARY and failures.has_tried_all
-        self.is_down = is_rejected or mismatch is not None or now >= failures.deadline
-        self.stall = error if self.is_down or failures.is_hopeless else None
+        self._is_down = is_rejected or mismatch is not None or now >= failures.deadline
+        self._stall = error if self._is_down or failures.is_hopeless else None
         if self.stall and now >= self._next_error_at:
             self._next_error_at, level = now + ERROR_LOG_INTERVAL_S, logging.ERROR
         # The check of the version has logged its own error.
@@ -110,7 +125,9 @@ class Connection:
         return error
 
     def pause(self, error: RoomcastError) -> None:
-        time.sleep(_retry.pause(next(self._delays), error.retry_after))
+        delay = _retry.pause(next(self._delays), error.retry_after)
+        self._retry_by = time.monotonic() + delay + LATE_S
+        time.sleep(delay)
 
     def close(self) -> None:
         if self._http:

@@ -22,6 +22,10 @@ from ._connection import Channel, Connection
 CHUNK_BYTES_MAX = 256 << 10
 """Halved until the nodes accept a chunk. The minimum fits the lowest `event_bytes_max`."""
 CHUNK_BYTES_MIN = 256
+SLOW_CHUNK_BYTES = 16 << 10
+"""A larger chunk is also halved after a timeout, because a slow link may never carry a backlog's chunks."""
+SMALL_CHUNKS_S = 60
+"""The full size is tried again after this time, because the limit or the link may have changed."""
 BACKPRESSURE_BYTES = 4 << 20
 """Above this backlog, an emit waits for the cluster, unless the outbox is stalled."""
 BACKLOG_BYTES_MAX = 128 << 20
@@ -50,7 +54,7 @@ class Outbox:
         self._logger = logger
         self._may_queue = may_queue
         self._connection = Connection(channel, logger, "publishing to")
-        self._chunk_bytes = CHUNK_BYTES_MAX
+        self._chunk_bytes, self._small_until = CHUNK_BYTES_MAX, 0.0
         # Outlives the thread, so that a delayed attempt and its retry have the same idempotency key.
         self._in_flight: Chunk | None = None
         # A stream position, and the time at which it had been queued.
@@ -195,14 +199,22 @@ class Outbox:
             except Exception as cause:  # noqa: BLE001 - the token function can raise anything
                 if getattr(cause, "code", None) == "too_large" and len(chunk.data) > CHUNK_BYTES_MIN:
                     self._connection.close()
-                    self._chunk_bytes, self._in_flight = len(chunk.data) // 2, None
-                elif not self._retries(self._connection.failed(cause), gives_up=gives_up):
+                    self._halve(chunk)
+                    continue
+                if isinstance(cause, TimeoutError) and len(chunk.data) > SLOW_CHUNK_BYTES:
+                    self._halve(chunk)
+                if not self._retries(self._connection.failed(cause), gives_up=gives_up):
                     return
             else:
                 self._connection.succeeded()
                 self._advance(chunk, offset)
                 self._in_flight = None
                 self._report_delay()
+
+    def _halve(self, chunk: Chunk) -> None:
+        """The readers skip what an earlier attempt has already delivered."""
+        self._chunk_bytes, self._in_flight = len(chunk.data) // 2, None
+        self._small_until = time.monotonic() + SMALL_CHUNKS_S
 
     def _report_delay(self) -> None:
         (position, queued_at), now = self._timed, time.monotonic()
@@ -238,7 +250,8 @@ class Outbox:
                     return None
                 if not self._may_queue() or time.monotonic() - self._sent_at >= _crashes.HEARTBEAT_S:
                     self._backlog += PING + b"\n"
-            data = bytes(self._backlog[: self._chunk_bytes])
+            size = self._chunk_bytes if time.monotonic() < self._small_until else CHUNK_BYTES_MAX
+            data = bytes(self._backlog[:size])
             self._sent_mark = self._may_queue() or self._position + len(data) < self._promised_end
             self._sent_at = time.monotonic()
             return Chunk(self.sender, self._position, self._starts_line, data, self._sent_mark)

@@ -1,0 +1,186 @@
+"""Every queue recovers under continuing load, after outages that are shorter and longer than its timeouts.
+
+The timeouts are shortened to `TIMEOUT_S`. `OUTAGE_S=40` runs one outage with the real timeouts instead.
+"""
+
+import asyncio
+import itertools
+import os
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster import DEADLINE_S, POLICY, Cluster, running, until
+from listener import Listener
+from manager_world import Options, World, received, serve
+from proxy import Proxy
+from roomcast import ALL, AsyncPublisher, Gap, PublishError, Refused, RoomcastError, _outage, _pool
+from roomcast.manager import AsyncRoomcastManager
+from test_backend import serving
+from test_publisher import http_node
+
+REAL_OUTAGE_S = float(os.environ.get("OUTAGE_S", "0"))
+TIMEOUT_S = 2
+OUTAGES_S = [REAL_OUTAGE_S] if REAL_OUTAGE_S else [TIMEOUT_S / 4, TIMEOUT_S * 1.5]
+CALL_EVERY_S = 0.05
+DELAY_S = 0.06
+"""A round trip outlasts the pause between two calls, so a queue is never idle."""
+SUCCESSES = 10
+
+Send = Callable[[int], Awaitable[object]]
+
+
+@pytest.fixture(autouse=True)
+def short_timeouts(monkeypatch: pytest.MonkeyPatch) -> None:
+    _outage.breaker.cache_clear()
+    if not REAL_OUTAGE_S:
+        for name in ("_outage.TIMEOUT_S", "backend._operations.OPERATION_TIMEOUT_S"):
+            monkeypatch.setattr(f"roomcast.{name}", TIMEOUT_S)
+
+
+async def load(proxy: Proxy, send: Send) -> dict[int, str | None]:
+    """Calls `send` throughout each outage, until calls succeed again. Returns the code of each call."""
+    codes, numbers = dict[int, str | None](), itertools.count()
+
+    async def call(number: int) -> None:
+        try:
+            await send(number)
+            codes[number] = None
+        except (RoomcastError, Refused) as error:
+            codes[number] = error.code
+
+    async def produce() -> None:
+        while True:
+            calls.create_task(call(next(numbers)))
+            await asyncio.sleep(CALL_EVERY_S)
+
+    async def works() -> None:
+        start = next(numbers)
+        await until(lambda: sum(not code for number, code in codes.items() if number > start) >= SUCCESSES)
+
+    proxy.delay_s = DELAY_S
+    async with asyncio.TaskGroup() as calls:
+        producer = calls.create_task(produce())
+        await works()
+        for outage_s in OUTAGES_S:
+            with proxy.offline():
+                await asyncio.sleep(outage_s)
+            await works()
+        producer.cancel()
+    return codes
+
+
+async def check(arrived: Callable[[], list[Any]], codes: dict[int, str | None]) -> None:
+    """An event arrives once if its call has succeeded, and never if the call has failed for certain."""
+    succeeded = {number for number, code in codes.items() if not code}
+    await until(lambda: succeeded.issubset(arrived()))
+    assert len(set(arrived())) == len(arrived())
+    assert {codes[number] for number in arrived()} <= {None, "unknown_outcome"}
+
+
+async def test_a_publisher(cluster: Cluster, namespace: str) -> None:
+    async with Proxy(cluster.api_ports) as proxy, Listener(cluster, namespace, rooms="room") as client:
+        publisher = AsyncPublisher(proxy.address, namespace=namespace, token=cluster.api_token)
+        codes = await load(proxy, lambda number: publisher.publish("room", "n", number))
+        await check(lambda: client.values, codes)
+
+
+async def test_a_client(cluster: Cluster, namespace: str, proxy: Proxy) -> None:
+    async with Listener(cluster, namespace, rooms="room", urls=proxy.url) as client:
+        client._timeout = 30 if REAL_OUTAGE_S else TIMEOUT_S
+        codes = await load(proxy, lambda number: client.publish("room", "n", number))
+        await check(lambda: client.values, codes)
+    assert REAL_OUTAGE_S or "unavailable" in codes.values()
+
+
+async def test_a_backend(cluster: Cluster) -> None:
+    async with (
+        Proxy(cluster.api_ports) as proxy,
+        serving(cluster, proxy.address) as backend,
+        Listener(cluster, backend.namespace) as client,
+    ):
+        codes = await load(proxy, lambda number: backend.emit(0, "n", number, to=ALL))
+        await check(lambda: client.values, codes)
+    assert REAL_OUTAGE_S or "unavailable" in codes.values()
+
+
+async def test_a_manager(world: World, cluster: Cluster, options: Options) -> None:
+    _, peer = await serve(world, options)
+    proxy = await world.enter_async_context(Proxy(cluster.api_ports))
+    options["nodes"] = proxy.address
+    worker = AsyncRoomcastManager(**options, write_only=True)
+    codes = await load(proxy, lambda number: worker.emit("n", number, "/control"))
+    await received([peer], "n", max(codes))
+    assert peer.events == [("n", number) for number in sorted(codes)]
+
+
+async def test_a_backlog_of_publishes_does_not_serve_those_that_are_about_to_expire(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Each publish that gets a connection has time for its response. The others fail unsent."""
+    requests: list[object] = []
+
+    async def respond(request: object) -> None:
+        requests.append(request)
+        await asyncio.sleep(0.3)
+
+    monkeypatch.setattr(_pool, "CONNECTIONS_MAX", 1)
+    async with http_node(respond) as node, AsyncPublisher(node, timeout=4) as publisher:
+        calls = (publisher.publish("room", "n") for _ in range(20))
+        codes = [getattr(each, "code", None) for each in await asyncio.gather(*calls, return_exceptions=True)]
+    assert (set(codes), codes.count(None)) == ({None, "unavailable"}, len(requests))
+
+
+async def test_a_manager_sends_a_backlog_through_a_slow_link(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def respond(request: Any) -> None:
+        if len(request["attachments"][0]) > 100_000:
+            await asyncio.sleep(DEADLINE_S)
+
+    monkeypatch.setattr("roomcast.manager._connection.SILENCE_MAX_S", 0.5)
+    async with http_node(respond) as node:
+        worker = AsyncRoomcastManager(node, "acme", write_only=True, timeout=DEADLINE_S)
+        await worker.emit("n", "x" * 200_000)
+
+
+async def test_the_joins_of_an_outage_time_out_together(
+    cluster: Cluster, namespace: str, proxy: Proxy
+) -> None:
+    async with Listener(cluster, namespace, urls=proxy.url) as client:
+        client._timeout = 0.5
+        with proxy.offline():
+            await until(lambda: not client.connected)
+            # One after the other, they would take more than the deadline.
+            calls = (client.join(f"room{number}") for number in range(4 * DEADLINE_S))
+            errors = await asyncio.wait_for(asyncio.gather(*calls, return_exceptions=True), DEADLINE_S)
+    assert {getattr(each, "code", None) for each in errors} == {"unavailable"}
+
+
+async def test_a_client_continues_after_a_corrected_policy(namespace: str, tmp_path: Path) -> None:
+    with running(tmp_path, 1) as node:
+        await node.ready()
+        async with (
+            Listener(node, namespace, rooms=["room", "live"]) as client,
+            node.publisher(namespace) as it,
+        ):
+            await node.post("/v1/sockets-leave", namespace=namespace, all=True, leave=["live"])
+            await it.publish("room", "n", 1)
+            await node.apply(POLICY.replace('"room*" = {', '"rom*" = {'))
+            await until(lambda: len(client.gaps) == 2)
+            await it.publish("room", "n", 2)
+            await asyncio.sleep(2)
+            await node.apply(POLICY)
+            await it.publish("room", "n", 3)
+            await client.expect(1, 2, 3)
+            await until(lambda: not client._inbox.received.pending)
+            assert client.gaps == [Gap("removed", ("live",)), Gap("removed", ("room",))]
+            assert client.rooms == {"room"}
+
+            await node.apply(POLICY.replace("/test-*", "/tset-*"))
+            await until(lambda: client._session.error)
+            with pytest.raises(PublishError):
+                await client.publish("room", "n", "rejected")
+            await it.publish("room", "n", 4)
+            await node.apply(POLICY)
+            await client.expect(1, 2, 3, 4)
