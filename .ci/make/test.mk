@@ -17,11 +17,11 @@ test-manual: test-programs interop ## Execute the manual's code blocks; PAGES=do
 		$(VENV)/bin/python -B $(MANUAL)/run.py --bin $(TESTED_BIN) --jobs $(CLUSTER_THREADS) --times $(TIMES) $(PAGES)
 
 python: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the Python wheel against real nodes; ONLY=gap selects tests, SEEDS=100 searches
-	@.ci/need "redis-server --version" redis-server
+	@.ci/need "PATH=\$$PATH:/usr/sbin && redis-server --version && nginx -v" redis-server nginx
 	ROOMCAST_BIN=$(TESTED_BIN) $(VENV)/bin/python -B -m pytest -q -k '$(ONLY)' $(PYTHON_SDK)/tests
 
 python-versions: $(if $(PREBUILT),,build) $(VENV)/installed ## Test the wheel with its lowest and newest dependencies, and with a current Python
-	@.ci/need "redis-server --version" redis-server
+	@.ci/need "PATH=\$$PATH:/usr/sbin && redis-server --version && nginx -v" redis-server nginx
 	ROOMCAST_BIN=$(TESTED_BIN) $(PYTHON_SDK)/tests/versions/run $(VENV) $(WHEELS)/*.whl
 
 web: $(if $(PREBUILT),,build) $(WEB_CLIENT)/dist/ready ## Test @roomcast/client against real nodes
@@ -100,7 +100,7 @@ doc-tests:
 
 script-tests: $(NODE_BACKEND)/dist/ready
 	node --test .ci/test/*.test.mjs
-	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{text,operations,outbox,host,version}.test.mjs
+	node --test $(DEMO)/*.test.mjs $(NODE_BACKEND)/test/{access,text,operations,outbox,host,version}.test.mjs
 	python3 -B -m unittest discover -q -s $(STREAM)
 
 sim-program:

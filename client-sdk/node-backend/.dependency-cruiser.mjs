@@ -3,7 +3,7 @@
 
 const SHARED = [
   ["Errors and values", "errors mismatch options own progress sending text versions"],
-  ["The private members of other libraries; reports of waiting", "internals waits"],
+  ["Addresses and credentials; the private members of other libraries; reports of waiting", "access internals waits"],
   ["Connections to the API port", "nodes"],
   ["Room names; reads a namespace's events", "rooms follower"],
   ["Repeats an API call at one node after the other", "caller"],

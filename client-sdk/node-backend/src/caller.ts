@@ -12,7 +12,10 @@ export type Call<Response> = (node: Node, options: CallOptions, done: requestCal
 
 type Reply<Response> = { response: Response; rejection?: never } | { response?: never; rejection: Rejection & { isTemporary: boolean } };
 
-/** The deadline starts short to leave a hung node, and doubles after each timeout to allow for a slow network. */
+/**
+ * The deadline starts short to leave a hung node, and doubles after each timeout to allow for a slow network. A call starts with
+ * twice the time of the previous one. Otherwise, timeouts would use up a slow link, and a backlog would never shrink.
+ */
 const DEADLINE_MS = 3000, DEADLINE_MS_MAX = 24_000;
 /** No keepalive detects a node that hangs before its connection is established. */
 const CONNECTING_MS_MAX = 12_000;
@@ -26,7 +29,10 @@ const CLOSED: Rejection = { code: "closed", message: "the server was closed befo
 export class Caller {
   /** Why every further call fails. */
   stopped: Rejection | undefined;
+  /** Why the last attempt has not reached a node. */
+  failure: string | undefined;
   private readonly nodes: Nodes;
+  private deadlineMs = DEADLINE_MS;
   private node: Node | undefined;
   private readonly retried = new Set<unknown>();
 
@@ -41,12 +47,15 @@ export class Caller {
 
   /** Repeats a call until a node responds to it or rejects it. */
   async request<Response>(call: Call<Response>): Promise<Reply<Response>> {
-    for (let ms = DEADLINE_MS; !this.stopped;) {
-      const node = this.node ??= this.nodes.dial();
+    for (let ms = this.deadlineMs; !this.stopped;) {
+      const node = this.node ??= this.nodes.dial(), sentAt = performance.now();
       const [error, response] = await new Promise<[ServiceError | null, Response | undefined]>((resolve) => {
         call(node, { deadline: Date.now() + ms }, (failure, value) => { resolve([failure, value]); });
       });
       this.retried.delete(call);
+      const previous = this.failure;
+      this.failure = undefined;
+      if (!error) this.deadlineMs = Math.min(Math.max(2 * (performance.now() - sentAt), DEADLINE_MS), DEADLINE_MS_MAX);
       if (node.mismatch) {
         warn(`roomcast: ${node.mismatch}`);
         this.stop({ code: MISMATCH, message: node.mismatch });
@@ -55,18 +64,21 @@ export class Caller {
       }
       // The outcome of a call that an outdated node has applied must not look like a failure.
       if (!error) return { response: response as Response };
-      const [code, reason] = ["roomcast-code", "roomcast-reason"].map((name) => error.metadata.get(name)[0]?.toString());
-      const isMalformed = code === "too_large" || /serialization failure|larger than max/.test(error.details);
+      const [stated, reason] = ["roomcast-code", "roomcast-reason"].map((name) => error.metadata.get(name)[0]?.toString());
+      const code = stated ?? (/larger than max|HTTP status code 413/.test(error.details) ? "too_large" : undefined);
+      const isMalformed = code === "too_large" || error.details.includes("serialization failure");
       const isTemporary = !isMalformed && TEMPORARY.has(error.code), retryAfterMs = retryAfterOf(error);
       const wasConnecting = error.code === status.DEADLINE_EXCEEDED
         && node.api.getChannel().getConnectivityState(false) === connectivityState.CONNECTING;
+      const isCurrent = this.node === node;
       // Every node would reject an operation in a full namespace.
-      if (isTemporary && reason !== "memory_full" && this.node === node) {
-        if (code === undefined) warn(`roomcast: a call to ${node.address} failed with ${describeFailure(error)} and is retried`);
-        this.disconnect();
-      }
+      if (isTemporary && reason !== "memory_full" && isCurrent) this.disconnect();
       if (code !== undefined || !isTemporary) return { rejection: { code: code ?? "rejected", message: error.details, reason, retryAfterMs, isTemporary } };
       if (error.code === status.DEADLINE_EXCEEDED) ms = Math.min(2 * ms, wasConnecting ? CONNECTING_MS_MAX : DEADLINE_MS_MAX);
+      // A call that shares a failed connection does not learn its cause.
+      const known = error.details.includes("Last error: null") ? previous : undefined;
+      this.failure = known ?? `a call to ${node.address} failed with ${describeFailure(error)}`;
+      if (isCurrent) warn(`roomcast: ${this.failure} and is retried`);
       this.retried.add(call);
       await this.wait(retryPause(RETRY_PAUSE_MS, retryAfterMs));
     }

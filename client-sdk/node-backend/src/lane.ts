@@ -16,6 +16,8 @@ export interface Publish {
   isEssential?: boolean;
   /** The time of its first attempt that may have been applied. */
   doubtedAt?: number;
+  /** After a batch was rejected as a whole, the most bytes of a batch that contains this job and others. */
+  batchBytesMax?: number;
   /** Returns the jobs that take this job's place in the queue if its event is too large. */
   replace?: (() => Publish[]) | undefined;
 }
@@ -26,6 +28,13 @@ export interface Operation {
   done: (outcome: Outcome) => void;
   /** Whether it is a leave or a disconnect. These remove a client's access, and a full namespace accepts them. */
   isRemoval: boolean;
+}
+
+/** The size of a batch so far, and its limits. */
+export interface Space {
+  jobsLeft: number;
+  bytes: number;
+  bytesMax: number;
 }
 
 export type Job = Publish | Operation;
@@ -76,15 +85,15 @@ export class Lane implements Wait {
     this.jobs.shift();
   }
 
-  /** Takes the first events, and subtracts them from `free`. A rejected lane gives one, so that no later event overtakes it. */
-  takePublishes(free: { jobs: number; bytes: number }, isBatchEmpty: boolean): Publish[] {
+  /** Takes the first events that fit into a batch. A rejected lane gives one, so that no later event overtakes it. */
+  takePublishes(space: Space): Publish[] {
     const taken: Publish[] = [];
     for (const job of this.jobs) {
-      if ("call" in job || !free.jobs) break;
-      const bytes = sizeOf(job);
-      if (bytes > free.bytes && (taken.length || !isBatchEmpty)) break;
+      if ("call" in job || !space.jobsLeft) break;
+      const bytes = sizeOf(job), bytesMax = Math.min(space.bytesMax, job.batchBytesMax ?? Infinity);
+      if (space.bytes && space.bytes + bytes > bytesMax) break;
       taken.push(job);
-      [free.jobs, free.bytes] = [free.jobs - 1, free.bytes - bytes];
+      Object.assign(space, { jobsLeft: space.jobsLeft - 1, bytes: space.bytes + bytes, bytesMax });
       if (this.isRejected || bytes > LARGE_BYTES) break;
     }
     this.jobs.splice(0, taken.length);
@@ -141,6 +150,6 @@ export function withEnd(job: Job, end: () => void): Job {
   return "call" in job ? { ...job, done: finishing(job.done) } : track(job);
 }
 
-export function sizeOf({ publish: { event, target } }: Publish): number {
-  return eventBytes(event) + Buffer.byteLength([event?.name, target?.rooms, target?.except].join());
+export function sizeOf({ publish: { namespace, event, target } }: Publish): number {
+  return eventBytes(event) + Buffer.byteLength([namespace, event?.name, target?.rooms, target?.except].join());
 }

@@ -1,6 +1,7 @@
 import type { Socket } from "node:net";
 import * as grpc from "@grpc/grpc-js";
 import { fromJSON } from "@grpc/proto-loader";
+import { isSecure, portOf, readAccess, type Access, type AccessOptions } from "./access.js";
 import type { ErrorOptions } from "./errors.js";
 import { observeConnections } from "./internals.js";
 import { describeMismatch, VERSION_HEADER } from "./mismatch.js";
@@ -9,14 +10,7 @@ import type { ProtoGrpcType } from "./protocol/backend.js";
 import { descriptors } from "./protocol/descriptors.js";
 import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
 
-export interface NodesOptions extends ErrorOptions {
-  /** API addresses of nodes, at least one: `host:port`, with TLS `https://host:port`. */
-  nodes: readonly string[];
-  /** An API token, where the nodes want one. */
-  token?: string | undefined;
-  /** PEM of the authority behind the nodes' certificates; without it, those that Node.js trusts. */
-  ca?: string | Buffer | undefined;
-}
+export interface NodesOptions extends AccessOptions, ErrorOptions {}
 
 const MESSAGE_BYTES_MAX = 8 * 1024 * 1024;
 const CHANNEL: grpc.ClientOptions = {
@@ -38,8 +32,8 @@ const protocol = (grpc.loadPackageDefinition(fromJSON(descriptors, {
   longs: Number, enums: String, defaults: true, oneofs: true,
 })) as unknown as ProtoGrpcType).roomcast.v1;
 
-function createCredentials(isSecure: boolean, ca: NodesOptions["ca"]): grpc.ChannelCredentials {
-  const credentials = isSecure ? grpc.credentials.createSsl(ca === undefined ? null : Buffer.from(ca)) : grpc.credentials.createInsecure();
+function createCredentials(hasTls: boolean, ca?: Buffer): grpc.ChannelCredentials {
+  const credentials = hasTls ? grpc.credentials.createSsl(ca) : grpc.credentials.createInsecure();
   // grpc-js waits for the node to close an abandoned connection, which a hung node never does.
   observeConnections(credentials, () => {
     let current: Socket | undefined, isAbandoned = false;
@@ -64,18 +58,21 @@ function createCredentials(isSecure: boolean, ca: NodesOptions["ca"]): grpc.Chan
 /** A connection to one node. */
 export class Node {
   api: ApiClient;
+  /** `HOST:PORT`. */
+  readonly address: string;
   readonly metadata = new grpc.Metadata();
   /** Set after a response has shown that the node is too old, before the call's own listeners run. */
   mismatch: string | undefined;
   private readonly connect: () => ApiClient;
 
-  constructor(readonly address: string, { token, ca }: NodesOptions) {
-    const host = address.replace(/^https?:\/\//, "").replace(/\/$/, ""), credentials = createCredentials(address.startsWith("https://"), ca);
-    this.connect = () => new protocol.Api(host, credentials, {
+  constructor(readonly url: URL, readonly access: Access) {
+    const credentials = createCredentials(isSecure(url), access.ca);
+    this.address = `${url.hostname}:${String(portOf(url))}`;
+    this.connect = () => new protocol.Api(`dns:${this.address}`, credentials, {
       ...CHANNEL, "roomcast.period": Math.floor(performance.now() / SHARING_MS), interceptors: [this.checkVersion],
     });
     this.api = this.connect();
-    if (token !== undefined) this.metadata.set("authorization", `Bearer ${token.trim()}`);
+    if (access.authorization) this.metadata.set("authorization", access.authorization);
   }
 
   /** Only a message or a node's error code proves that a response is not a proxy's. */
@@ -111,35 +108,28 @@ export class Node {
   }
 }
 
-export function checkNodesOptions({ nodes, token, ca, onError }: Partial<Record<keyof NodesOptions, unknown>>): void {
-  // Any other scheme would be read as a host, which would get the token without TLS.
-  const isAddress = (node: unknown) => typeof node === "string" && /^(?:https?:\/\/|dns:\/*)?[^\s/]+\/?$/.test(node.trim());
-  if (!Array.isArray(nodes) || !nodes.length || !nodes.every(isAddress)) {
-    throw invalidOption("roomcast", "nodes", nodes, "an array with at least one HOST:PORT or https://HOST:PORT");
-  }
-  if (token !== undefined && (typeof token !== "string" || !/^[ -~]+$/.test(token.trim()))) {
-    throw new Error("roomcast: `token` must be one line of printable ASCII");
-  }
+export function checkNodesOptions(options: NodesOptions): Access {
+  const onError: unknown = options.onError;
   if (onError !== undefined && typeof onError !== "function") throw invalidOption("roomcast", "onError", onError, "a function");
-  // An empty value would make Node.js trust its default authorities.
-  if (ca !== undefined && !((typeof ca === "string" || ca instanceof Uint8Array) && ca.length)) throw invalidOption("roomcast", "ca", ca, "a certificate in the PEM format");
+  return readAccess(options);
 }
 
 /** The nodes, one after the other. */
 export class Nodes {
+  private readonly access: Access;
   private next: number;
 
-  constructor(private readonly options: NodesOptions) {
-    checkNodesOptions(options);
+  constructor(options: NodesOptions) {
+    this.access = checkNodesOptions(options);
     // This checks grpc-js now, instead of at the first call.
-    createCredentials(false, undefined);
+    createCredentials(false);
     // Processes that start together do not all take the first one.
-    this.next = Math.floor(Math.random() * options.nodes.length);
+    this.next = Math.floor(Math.random() * this.access.urls.length);
   }
 
   dial(): Node {
-    const { nodes } = this.options;
-    return new Node((nodes[this.next++ % nodes.length] as string).trim(), this.options);
+    const { urls } = this.access;
+    return new Node(urls[this.next++ % urls.length] as URL, this.access);
   }
 }
 

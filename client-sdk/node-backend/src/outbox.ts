@@ -22,6 +22,8 @@ const BATCH_MAX = 500;
 const CALLS_MAX = 4;
 /** Overloaded nodes delay their busiest namespaces. A lane with this many jobs therefore shares no batch with quiet lanes. */
 const BUSY_JOBS = 50;
+/** A batch with such a rejection is halved, so that an event fails only if it is rejected alone. */
+const CAUSED_BY_CONTENT = new Set(["too_large", "invalid"]);
 
 /**
  * Sends operations in order within each namespace. A namespace has at most one call in progress, and waits for its retries
@@ -40,7 +42,7 @@ export class Outbox {
   /** The lanes that join a pool at the end of this tick, when their size is known. */
   private readonly woken = new Set<Lane>();
   private readonly pauses = new Map<Lane, NodeJS.Timeout>();
-  private readonly reporter = new WaitReporter(() => [...this.lanes.values()]);
+  private readonly reporter = new WaitReporter(() => [...this.lanes.values()], () => this.caller.failure ?? this.retrier.failure);
   private readonly progress = new Progress();
 
   constructor(options: NodesOptions) {
@@ -137,10 +139,10 @@ export class Outbox {
   }
 
   private takeBatch({ ready }: Pool): Map<Lane, Publish[]> {
-    const batch = new Map<Lane, Publish[]>(), free = { jobs: BATCH_MAX, bytes: BATCH_BYTES_MAX };
+    const batch = new Map<Lane, Publish[]>(), space = { jobsLeft: BATCH_MAX, bytes: 0, bytesMax: BATCH_BYTES_MAX };
     for (const lane of ready) {
       if (lane.head && "call" in lane.head) continue;
-      const jobs = lane.takePublishes(free, !batch.size);
+      const jobs = lane.takePublishes(space);
       if (!jobs.length) break;
       for (const { publish } of jobs) if (publish.class === "LOGGED") publish.key ??= `${this.id}-${String(++this.keys)}`;
       ready.delete(lane);
@@ -150,8 +152,14 @@ export class Outbox {
   }
 
   private async publish(pool: Pool): Promise<void> {
-    const batch = this.takeBatch(pool), call = batchCall([...batch.values()].flat());
-    const { response, rejection } = await pool.caller.request(call);
+    const batch = this.takeBatch(pool), all = [...batch.values()].flat();
+    const { response, rejection } = await pool.caller.request(batchCall(all));
+    if (rejection && CAUSED_BY_CONTENT.has(rejection.code) && all.length > 1) {
+      const half = all.reduce((sum, job) => sum + sizeOf(job), 0) / 2;
+      for (const job of all) job.batchBytesMax = half;
+      for (const [lane, jobs] of batch) this.advance(lane, jobs);
+      return;
+    }
     let index = 0;
     for (const [lane, jobs] of batch) {
       if (rejection?.isTemporary) {
@@ -167,7 +175,7 @@ export class Outbox {
         else if (response && PASSING.has(error.code)) {
           again.push(job);
           if (!temporary || (error.retryAfterMs ?? 0) > (temporary.retryAfterMs ?? 0)) temporary = error;
-        } else if (response && error.code === "too_large" && job.replace && sizeOf(job) > LARGE_BYTES) again.push(...job.replace());
+        } else if (error.code === "too_large" && job.replace && sizeOf(job) > LARGE_BYTES) again.push(...job.replace());
         else job.done(errorOf(error));
       }
       if (temporary) this.retry(pool, lane, again, temporary);

@@ -2,8 +2,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { status, type ServiceError } from "@grpc/grpc-js";
 import type { Event } from "./protocol/roomcast/v1/Event.js";
 
-/** What is sent together. */
-export const BATCH_BYTES_MAX = 1024 * 1024;
+/** The payload that is sent together. With its framing, it stays below 1 MiB, which is the default limit of nginx. */
+export const BATCH_BYTES_MAX = 512 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
 /** After these errors, an operation may have been applied. */
@@ -46,14 +46,15 @@ export function flushedNamespace(argument: unknown): string | undefined {
 
 /** The status of a failed call, and the cause if it has found no connection. `warn` would repeat a text with a time in it. */
 export function describeFailure({ code, details }: ServiceError): string {
-  const cause = /Last error: (.+?)\.?(?: \(\d{4}-.*| Resolution note:.*)?$/s.exec(details)?.[1];
+  const cause = /Last error: (?!null)(.+?)\.?(?: \(\d{4}-.*| Resolution note:.*)?$/s.exec(details)?.[1]
+    ?? /Name resolution failed[^,]*|HTTP status code \d+/.exec(details)?.[0];
   return cause ? `${status[code]} (${cause.trim()})` : status[code];
 }
 
-/** Whether a failed call may have been applied. Only its text shows that it never had a connection. */
+/** Whether a failed call may have been applied. Only its text shows that it never had a connection, or that a proxy rejected it. */
 export function mayBeApplied({ metadata, details }: ServiceError): boolean {
   const code = metadata.get("roomcast-code")[0]?.toString();
-  return code === undefined ? !/No connection established|Name resolution failed|Waiting for LB pick/.test(details) : IN_DOUBT.has(code);
+  return code === undefined ? !/No connection established|Name resolution failed|Waiting for LB pick|HTTP status code 4/.test(details) : IN_DOUBT.has(code);
 }
 
 /** The retry time of a failed call in milliseconds, or 0. */

@@ -20,7 +20,8 @@ export class WaitReporter {
   private reportedAt = -Infinity;
   private timer: NodeJS.Timeout | undefined;
 
-  constructor(private readonly waits: () => Wait[]) {}
+  /** `outage` returns the reason why no node can be reached, which is newer than the reason of any wait. */
+  constructor(private readonly waits: () => Wait[], private readonly outage: () => string | undefined) {}
 
   /** Checks the waits until there are none. */
   watch(): void {
@@ -42,6 +43,7 @@ export class WaitReporter {
     const others = long.length > 1 ? `; ${String(long.length)} namespaces are waiting in total` : "";
     const subject = named.namespace ? `operations in the namespace ${JSON.stringify(named.namespace)}` : "the process's own operations";
     const text = `roomcast: ${subject} have waited for ${seconds} seconds`;
-    process.emitWarning(`${text} (${named.reason ?? "no node has responded"})${others}`, { type: "RoomcastWarning", code: "ROOMCAST_WAITING" });
+    const reason = this.outage() ?? named.reason ?? "no node has responded";
+    process.emitWarning(`${text} (${reason})${others}`, { type: "RoomcastWarning", code: "ROOMCAST_WAITING" });
   }
 }

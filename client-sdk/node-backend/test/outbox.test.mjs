@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { Metadata, status } from "@grpc/grpc-js";
+import { connectivityState, Metadata, status } from "@grpc/grpc-js";
 import fc from "fast-check";
+import { Caller } from "../dist/esm/caller.js";
 import { Emitter } from "../dist/esm/index.js";
 import { Nodes } from "../dist/esm/nodes.js";
 
@@ -34,6 +35,8 @@ function world(t) {
   const PublishBatch = ({ publishes }, ...args) => {
     self.batches.push(publishes);
     if (self.gate === publishes[0].namespace) return args.at(-1)(failure(BUSY));
+    const refusal = self.refuse?.(publishes);
+    if (refusal) return args.at(-1)(refusal);
     const stopped = new Map();
     const outcomes = publishes.map(({ namespace, event, key }) => {
       const error = self.states.get(namespace) ?? stopped.get(namespace) ?? self.fates.shift();
@@ -43,7 +46,8 @@ function world(t) {
     });
     if (!outcomes.some(({ error }) => error === HANGS)) args.at(-1)(null, { outcomes });
   };
-  const api = { PublishBatch, SocketsJoin: operation("join"), SocketsLeave: operation("leave"), DisconnectSockets: operation("disconnect") };
+  const getChannel = () => ({ getConnectivityState: () => connectivityState.READY });
+  const api = { getChannel, PublishBatch, SocketsJoin: operation("join"), SocketsLeave: operation("leave"), DisconnectSockets: operation("disconnect") };
   // `t.mock` would record every call.
   const replace = (object, members) => {
     const originals = Object.fromEntries(Object.keys(members).map((name) => [name, object[name]]));
@@ -121,6 +125,46 @@ test("wherever a node stops a batch, each event arrives once and in order", asyn
     await emitter.close();
     assert.deepEqual([w.of("/"), w.errors], [sent, []]);
   }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 100) });
+});
+
+test("whatever a proxy or a node rejects in a batch, only an event that is rejected alone fails", async (t) => {
+  const w = world(t), bytesOf = (publishes) => publishes.reduce((sum, { event }) => sum + Buffer.byteLength(event.args), 0);
+  const refusals = fc.constantFrom({ code: status.UNKNOWN, details: "Received HTTP status code 413", metadata: new Metadata() },
+    { ...failure({ code: "invalid", message: "too many names" }), code: status.INVALID_ARGUMENT });
+  const events = fc.array(fc.tuple(fc.constantFrom("/a", "/b"), fc.constantFrom(1, 1500, 1500, 40_000)), { maxLength: 60, size: "max" });
+  await fc.assert(fc.asyncProperty(events, fc.integer({ min: 100, max: 300_000 }), refusals, async (all, limit, refusal) => {
+    const emitter = w.emitter(), fits = (index) => 3 * all[index][1] + 4 <= limit, indexes = [...all.keys()];
+    w.applied.length = w.errors.length = w.batches.length = 0;
+    w.refuse = (publishes) => bytesOf(publishes) > limit && refusal;
+    all.forEach(([namespace, length], index) => emitter.of(namespace).emit(String(index), "日".repeat(length)));
+    await emitter.close();
+    for (const name of ["/a", "/b"]) assert.deepEqual(w.of(name).map(Number), indexes.filter((index) => all[index][0] === name && fits(index)));
+    assert.deepEqual(w.errors.map(({ event }) => Number(event)).sort((a, b) => a - b), indexes.filter((index) => !fits(index)));
+  }), { seed: Number(process.env.SEED ?? 1), numRuns: Number(process.env.PROGRAMS ?? 30) });
+});
+
+test("on a slow link, only the first batch of a backlog times out", async (t) => {
+  const w = world(t), caller = new Caller({ nodes: ["127.0.0.1:1"] }), SENDING_MS = 8000;
+  let timeouts = 0;
+  t.mock.method(caller, "wait", () => undefined);
+  const call = (node, { deadline }, done) => {
+    const ms = deadline - Date.now();
+    w.now += Math.min(ms, SENDING_MS);
+    if (ms >= SENDING_MS) done(null, {});
+    else done({ code: status.DEADLINE_EXCEEDED, details: String(timeouts++), metadata: new Metadata() });
+  };
+  for (let batch = 0; batch < 10; batch++) await caller.request(call);
+  assert.equal(timeouts, 2);
+});
+
+test("a wait names the cause for which no node is reached", async (t) => {
+  const w = world(t), emitter = w.emitter();
+  w.refuse = () => ({ code: status.UNAVAILABLE, details: "Name resolution failed for target dns:roomcast:4000", metadata: new Metadata() });
+  emitter.emit("event");
+  await w.pass(5000);
+  w.refuse = undefined;
+  await emitter.close();
+  assert.match(w.warnings.at(-1), /have waited for 5 seconds .*Name resolution failed/);
 });
 
 test("a retry states the time since its first attempt that may have been applied", async (t) => {

@@ -81,6 +81,12 @@ async fn channels_survive_broken_streams_and_dead_nodes() {
 
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
+async fn queues_recover_after_outages_and_work_behind_nginx() {
+    succeed(&mut node(None, "recovery.test.mjs")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Node.js packages"]
 async fn an_application_knows_whether_its_client_uses_tls() {
     succeed(&mut node(None, "tls.test.mjs")).await;
 }

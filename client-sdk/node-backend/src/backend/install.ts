@@ -3,7 +3,7 @@ import type { Namespace, Server, Socket } from "socket.io";
 import { bridged, flushBridge } from "../bridge.js";
 import { Emitter } from "../emitter.js";
 import { awaitAdaptersInClose, checkRuntime, expressionsOf, guardsOf, isBuiltIn, middlewaresOf, namespacesOf, parentsOf } from "../internals.js";
-import { warn } from "../nodes.js";
+import { checkNodesOptions, warn } from "../nodes.js";
 import { guardEmptyRooms } from "../rooms.js";
 import { flushedNamespace } from "../sending.js";
 import { BackendAdapter } from "./adapter.js";
@@ -63,10 +63,10 @@ export interface RoomcastHandle extends RoomcastBackend {
 export function useRoomcast(io: Server, options: RoomcastOptions): RoomcastHandle {
   checkServer(io);
   checkOptions(options);
-  const upstream = options.clients === undefined ? undefined : new Upstream(options.clients, options);
+  const { urls: nodes, ca } = checkNodesOptions(options), { token, onError, channel } = options;
+  const upstream = options.clients === undefined ? undefined : new Upstream(options.clients, options, ca);
   if ((io.engine as unknown) instanceof Engine) throw new Error("useRoomcast: this server uses Roomcast already");
   void checkRuntime(options.adopt ?? false).then((messages) => { messages.forEach(warn); });
-  const { nodes, token, ca, onError, channel } = options;
   const application = new Application(io, options), bridge = options.bridge ? new Emitter({ nodes, token, ca, onError, channel }) : undefined;
   // The nodes limit the time for a connect. This timer only removes a client that they never connect.
   io.connectTimeout(45_000);

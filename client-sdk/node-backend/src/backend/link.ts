@@ -5,7 +5,7 @@ import type { Hello } from "../protocol/roomcast/v1/Hello.js";
 import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
 import type { Welcome__Output } from "../protocol/roomcast/v1/Welcome.js";
 import { within } from "../sending.js";
-import { Stream, urlOf } from "./stream.js";
+import { Stream } from "./stream.js";
 
 /** A request from a node. A reply is dropped if the request's stream has ended. */
 export interface Call {
@@ -43,6 +43,8 @@ export class Link {
   welcome: Welcome__Output | undefined;
   /** The node of the current stream. */
   node: Node | undefined;
+  /** Why the last stream was not welcomed, until another one is. */
+  failure: string | undefined;
   private stream: Stream | undefined;
   private replies: FromBackend[] = [];
   private isScheduled = false;
@@ -52,8 +54,7 @@ export class Link {
   private readonly running: Promise<void>;
 
   /** A background link does not keep the process alive. */
-  constructor(private readonly options: NodesOptions, private readonly handler: LinkHandler, readonly isBackground = false) {
-    for (const address of options.nodes) urlOf(address.trim());
+  constructor(options: NodesOptions, private readonly handler: LinkHandler, readonly isBackground = false) {
     this.ready = new Promise((resolve) => { this.setReady = resolve; });
     this.running = this.run(new Nodes(options));
   }
@@ -78,7 +79,7 @@ export class Link {
       this.replies.push(message);
       this.schedule();
     };
-    const stream: Stream = this.stream = new Stream(node.address, this.options, (messages) => {
+    const stream: Stream = this.stream = new Stream(node, (messages) => {
       for (const message of messages) {
         if (message.call) this.dispatch({ number: message.call, message, reply }, messages.length === 1);
         else if (message.welcome) this.begin(node, message.welcome);
@@ -98,13 +99,16 @@ export class Link {
       return false;
     }
     const isPromising = wasWelcomed || this.handler.rejected(reason);
-    if (!isPromising && reason) warn(`roomcast: cannot connect to ${node.address}: ${reason}`);
+    if (!isPromising && reason) {
+      this.failure = `cannot connect to ${node.address}: ${reason}`;
+      warn(`roomcast: ${this.failure}`);
+    }
     this.handler.lost();
     return isPromising;
   }
 
   private begin(node: Node, welcome: Welcome__Output): void {
-    [this.node, this.welcome] = [node, welcome];
+    [this.node, this.welcome, this.failure] = [node, welcome, undefined];
     this.handler.welcomed(welcome);
     this.setReady();
     this.schedule();

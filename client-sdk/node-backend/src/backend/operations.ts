@@ -81,7 +81,7 @@ export class Operations {
   /** Only namespaces with pending operations have a lane. */
   private readonly lanes = new Map<string, Lane>();
   private readonly progress = new Progress();
-  private readonly reporter = new WaitReporter(() => [...this.lanes.values()].filter(({ repeated }) => repeated));
+  private readonly reporter = new WaitReporter(() => [...this.lanes.values()].filter(({ repeated }) => repeated), () => this.link().failure);
   private unsent: Pending[] = [];
   /** Whether `unsent` has gained repeated operations, which are out of order and may be in it already. */
   private isUnsorted = false;

@@ -3,7 +3,7 @@ import type { Server, ServerOptions } from "socket.io";
 import { Adapter } from "socket.io-adapter";
 import type { BridgeOptions } from "../bridge.js";
 import { checkInternals, guardsOf } from "../internals.js";
-import { checkNodesOptions, warn, type NodesOptions } from "../nodes.js";
+import { warn, type NodesOptions } from "../nodes.js";
 import { checkChannel, checkCommonOptions, invalidOption, NODES_OPTIONS } from "../options.js";
 import type { Limits__Output } from "../protocol/roomcast/v1/Limits.js";
 import { versionOf } from "../versions.js";
@@ -87,7 +87,6 @@ export function checkServer(io: Server): void {
 
 export function checkOptions(options: RoomcastOptions): void {
   checkCommonOptions("useRoomcast", options, OWN_OPTIONS);
-  checkNodesOptions(options);
   const { gracePeriodMs = 0, identity, name = "", namespaces = [] } = options;
   const expect = (isValid: boolean, option: keyof RoomcastOptions, expected: string) => {
     if (!isValid) throw invalidOption("useRoomcast", option, options[option], expected);

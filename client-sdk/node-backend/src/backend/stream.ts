@@ -1,7 +1,7 @@
 import { connect, type ClientHttp2Session, type ClientHttp2Stream, type IncomingHttpHeaders } from "node:http2";
 import { unescape } from "node:querystring";
 import { describeMismatch, VERSION_HEADER } from "../mismatch.js";
-import type { NodesOptions } from "../nodes.js";
+import type { Node } from "../nodes.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { ToBackend__Output } from "../protocol/roomcast/v1/ToBackend.js";
 import { decode, encodeAll, HEADER_BYTES } from "./codec.js";
@@ -13,11 +13,6 @@ const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Node.js counts unsent data against this limit, in megabytes. */
 const SESSION_MEMORY_MAX = 4096;
 const CLOSED = "the connection was closed (expected: an API address, with https:// if the node uses TLS)";
-
-/** Throws if the address is malformed. */
-export function urlOf(address: string): URL {
-  return new URL(/^https?:\/\//.test(address) ? address : `http://${address.replace(/^(dns|ipv4|ipv6):\/*(?!\d+$)/, "")}`);
-}
 
 /**
  * One `Backend.Serve` call. It uses `node:http2` directly, because @grpc/grpc-js writes each message separately and
@@ -38,21 +33,21 @@ export class Stream {
   /** What the response's headers say against the version. It counts only if a node has sent them, and not a proxy. */
   private objection: string | undefined;
 
-  constructor(address: string, { token, ca }: NodesOptions, private readonly received: (messages: ToBackend__Output[]) => void) {
+  constructor({ address, url, access: { authorization, ca } }: Node, private readonly received: (messages: ToBackend__Output[]) => void) {
     const options = { ca, autoSelectFamily: true, maxSessionMemory: SESSION_MEMORY_MAX, settings: { initialWindowSize: WINDOW_BYTES } };
-    const session = this.session = connect(urlOf(address), options, () => {
+    const session = this.session = connect(url, options, () => {
       this.silentPings = 0;
       if (!session.destroyed) session.setLocalWindowSize(WINDOW_BYTES);
     });
     this.call = session.request({
       ":method": "POST", ":path": "/roomcast.v1.Backend/Serve", "content-type": "application/grpc", "te": "trailers",
-      ...(token !== undefined && { authorization: `Bearer ${token.trim()}` }),
+      ...(authorization && { authorization }),
     });
     const fail = ({ message }: Error) => { this.close(`${message} (expected: the API address of a running node)`); };
     const readStatus = (headers: IncomingHttpHeaders) => {
       if (headers["roomcast-code"] !== undefined) this.mismatch = this.objection;
       if (headers["grpc-status"] !== undefined) this.reason ??= unescape(String(headers["grpc-message"] ?? ""));
-      else if (headers["content-type"] !== "application/grpc") fail(new Error("the response is not gRPC"));
+      else if (headers["content-type"] !== "application/grpc") fail(new Error(`the response is not gRPC, and has the status ${String(headers[":status"])}`));
     };
     session.on("error", fail);
     this.call.on("response", (headers) => { this.objection = describeMismatch(address, headers[VERSION_HEADER]?.toString()); });

@@ -3,38 +3,27 @@ import * as http from "node:http";
 import * as https from "node:https";
 import * as net from "node:net";
 import * as tls from "node:tls";
-import { report, RoomcastError } from "../errors.js";
-import type { NodesOptions } from "../nodes.js";
+import { ADDRESS_FORMS, isSecure, portOf, urlOf } from "../access.js";
+import { report, RoomcastError, type ErrorOptions } from "../errors.js";
 import { invalidOption } from "../options.js";
 
-const HOST = String.raw`(?:[\w.-]+|\[[\da-f:.]+\])`;
-/** `URL` alone reads `localhost:3000` as a scheme and a path. Without a scheme, no port can be assumed. */
-const FORMS = new RegExp(String.raw`^(?:https?://${HOST}(?::\d+)?/?|${HOST}:\d+)$`, "i");
 /** As in the default agents of Node.js, which are not used because they can be configured to use a proxy. */
 const AGENT = { keepAlive: true, timeout: 5000 };
-
-function parse(address: unknown): URL | undefined {
-  try {
-    return typeof address === "string" && FORMS.test(address) ? new URL(address.includes("://") ? address : `http://${address}`) : undefined;
-  } catch {
-    return undefined;
-  }
-}
 
 /** The nodes' client port. */
 export class Upstream {
   private readonly url: URL;
   private readonly isSecure: boolean;
-  private readonly endpoint: { host: string; port: number; servername: string; ca: NodesOptions["ca"] };
+  private readonly endpoint: { host: string; port: number; servername: string; ca: Buffer | undefined };
   private readonly agent: http.Agent;
 
-  constructor(address: unknown, private readonly options: NodesOptions) {
-    const url = parse(address);
-    if (!url || url.port === "0") throw invalidOption("useRoomcast", "clients", address, "HOST:PORT, http://HOST[:PORT] or https://HOST[:PORT]");
-    [this.url, this.isSecure] = [url, url.protocol === "https:"];
-    const host = url.hostname.replace(/^\[|\]$/g, ""), port = Number(url.port) || (this.isSecure ? 443 : 80);
+  constructor(address: unknown, private readonly options: ErrorOptions, ca?: Buffer) {
+    const url = urlOf(address);
+    if (!url) throw invalidOption("useRoomcast", "clients", address, ADDRESS_FORMS);
+    [this.url, this.isSecure] = [url, isSecure(url)];
+    const host = url.hostname.replace(/^\[|\]$/g, ""), port = portOf(url);
     // Without `servername`, Node.js would verify the certificate against the client's `Host` header.
-    this.endpoint = { host, port, servername: net.isIP(host) ? "" : host, ca: options.ca };
+    this.endpoint = { host, port, servername: net.isIP(host) ? "" : host, ca };
     this.agent = this.isSecure ? new https.Agent(AGENT) : new http.Agent(AGENT);
   }
 

@@ -140,7 +140,7 @@ export class Channel extends EventEmitter<Events> {
 
   private async start(): Promise<void> {
     const wait = { namespace: this.namespace, since: performance.now(), reason: "the adapter has not read its channel yet, so clients wait" };
-    new WaitReporter(() => this.early ? [wait] : []).watch();
+    new WaitReporter(() => this.early ? [wait] : [], () => this.outbox.caller.failure).watch();
     for (;;) {
       const page = await this.outbox.caller.history({ namespace: this.namespace, room: PULSES_ROOM, last: PAST_PULSES });
       this.checkMismatch();
