@@ -3,6 +3,8 @@
 // A scenario's `around` causes a trouble, runs its argument and ends the trouble. Meanwhile, `during` checks each publisher.
 // `recovers` then checks the promises that all scenarios share.
 import assert from "node:assert/strict";
+import process from "node:process";
+import { clearInterval, setInterval } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../troubles/api.mjs";
 import { whileFull } from "../troubles/full.mjs";
@@ -17,6 +19,10 @@ const CALLS = 12;
 const BURST_EVENTS = 32, BURST_EVENT_BYTES = 30_000;
 /** Longer than a node lets a publish wait before it rejects the publish. */
 const OVERLOAD_MS = 4000;
+
+/** The second outage outlasts the timeouts of attempts, and Python's timeout. OUTAGES_S=35,70 also outlasts the other timeouts. */
+const OUTAGES_S = (process.env.OUTAGES_S ?? "1,16").split(",").map(Number);
+const LOAD_EVERY_MS = 500;
 
 const repeat = (times, action) => Array.from({ length: times }, action);
 
@@ -89,6 +95,27 @@ export const SCENARIOS = {
       await isBlocked(application, publisher, () => delivers(application, QUIET));
       // One customer can fill the channel that gets the copies of all namespaces.
       if (publisher.makesCopies) await application.ping(SECONDS_MS, `flush ${QUIET} ${BUSY}`);
+    },
+  },
+
+  "The cluster hangs": {
+    async around({ nodes, applications }, action) {
+      const signal = (name) => nodes.forEach((node) => node.process.kill(name));
+      const load = setInterval(() => applications.forEach((application) => application.emit(BUSY)), LOAD_EVERY_MS);
+      try {
+        for (const seconds of OUTAGES_S) {
+          signal("SIGSTOP");
+          await sleep(seconds * 1000);
+          signal("SIGCONT");
+          await action();
+        }
+      } finally {
+        clearInterval(load);
+      }
+    },
+    async during({ events }) {
+      const before = events.size, isDelivered = ({ hasArrived, hasEnded, error }) => hasArrived && hasEnded && !error;
+      await until("a new event has arrived", () => [...events.values()].slice(before).some(isDelivered));
     },
   },
 };
