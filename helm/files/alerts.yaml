@@ -84,12 +84,12 @@ groups:
           description: "free space on the data directory's disk or enlarge it, or apply a lower retention or retention-bytes and run `roomcast config confirm`; if that frees no space within a minute, you must free space or enlarge the disk; see docs/guides/disks.md#full-disks"
           manual: "guides/disks.md#full-disks"
       - alert: RoomcastPeerDown
-        expr: "max by (cluster, namespace, job, node) (roomcast_peer_up < 1)"
+        expr: "max by (cluster, namespace, job, peer) (roomcast_peer_up < 1)"
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "node {{ $labels.node }} does not respond"
+          summary: "node {{ $labels.peer }} does not respond"
           description: "check the node's server log and restart it; if its disk is lost, replace it with a new node; see docs/guides/cluster.md#members"
           manual: "guides/cluster.md#members"
       - alert: RoomcastDiskInDoubt
@@ -129,7 +129,7 @@ groups:
           description: "the node repairs its files, so do not restart it before that is finished; check the disk's health, and replace the node if the damage recurs; see docs/guides/disks.md#damaged-files"
           manual: "guides/disks.md#damaged-files"
       - alert: RoomcastSlowPeer
-        expr: "max without (node) (roomcast_peer_round_trip_seconds / ignoring (node) group_left () (roomcast_peer_round_trip_max_seconds > 0) > 1)"
+        expr: "max without (peer) (roomcast_peer_round_trip_seconds / ignoring (peer) group_left () (roomcast_peer_round_trip_max_seconds > 0) > 1)"
         for: 5m
         labels:
           severity: warning

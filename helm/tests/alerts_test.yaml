@@ -7,12 +7,12 @@ tests:
   - name: a node that stays away for five minutes is named, one that comes back before is not
     interval: 30s
     input_series:
-      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",node="2"}'
+      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",peer="2"}'
         values: 1 0 1x14
-      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",node="3"}'
+      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",peer="3"}'
         values: 1x2 0x14
       # A member that was let go is not down: its value is none.
-      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",node="4"}'
+      - series: 'roomcast_peer_up{namespace="rooms",pod="rel-roomcast-0",peer="4"}'
         values: 0 NaN NaN NaN NaN NaN NaN
     promql_expr_test:
       - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastPeerDown",alertstate="firing"})
@@ -20,7 +20,7 @@ tests:
       - expr: max without (alertname, alertstate) (ALERTS{alertname="RoomcastPeerDown",alertstate="firing"})
         eval_time: 7m
         exp_samples:
-          - {labels: '{severity="warning",namespace="rooms",node="3"}', value: 1}
+          - {labels: '{severity="warning",namespace="rooms",peer="3"}', value: 1}
 
   - name: a group without a leader
     interval: 30s
@@ -193,13 +193,13 @@ tests:
   - name: a round trip above the setting, but not from a gateway
     interval: 1m
     input_series:
-      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",node="2"}'
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",peer="2"}'
         values: 0.22x10
-      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",node="3"}'
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-0",peer="3"}'
         values: 0.09x10
       - series: 'roomcast_peer_round_trip_max_seconds{namespace="rooms",pod="rel-roomcast-0"}'
         values: 0.1x10
-      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-1",node="2"}'
+      - series: 'roomcast_peer_round_trip_seconds{namespace="rooms",pod="rel-roomcast-1",peer="2"}'
         values: 0.22x10
       - series: 'roomcast_peer_round_trip_max_seconds{namespace="rooms",pod="rel-roomcast-1"}'
         values: NaN NaN NaN NaN NaN NaN NaN

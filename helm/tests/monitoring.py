@@ -18,6 +18,9 @@ TESTS = Path(__file__).parent
 METRICS = TESTS.parent.parent / "docs" / "reference" / "metrics.md"
 # What Prometheus adds to every series.
 ADDED = {"cluster", "job", "instance", "namespace", "pod", "le"}
+# What usual scrape jobs add too. Prometheus then renames a metric's own label to exported_NAME.
+TARGET_LABELS = ADDED | {"app", "component", "container", "endpoint", "env", "environment", "group", "host",
+                         "hostname", "node", "region", "role", "service", "stage", "team", "version", "zone"}
 
 
 def check_monitoring(docs: list[Doc]) -> list[str]:
@@ -62,12 +65,21 @@ def alert_problems(spec: Doc) -> list[str]:
     for alert in [rule for group in spec["groups"] for rule in group["rules"]]:
         names = unknown(alert["expr"], " ".join(alert["annotations"].values()))
         problems += [f"{alert['alert']} asks for {name}, which no node has" for name in names]
+        problems += [f"{alert['alert']} needs the label {name}, which scrape jobs replace"
+                     for name in needed_labels(alert) & (TARGET_LABELS - ADDED)]
     with tempfile.TemporaryDirectory() as scratch:
         rules, tests = Path(scratch, "alerts.yaml"), Path(scratch, "alerts_test.yaml")
         rules.write_text(yaml.safe_dump(spec))
         text = (TESTS / "alerts_test.yaml").read_text()
         tests.write_text(text.replace("../files/alerts.yaml", "alerts.yaml"))
         return problems + promtool("check", "rules", rules) + promtool("test", "rules", tests)
+
+
+def needed_labels(alert: Doc) -> set[str]:
+    """The labels that a rule selects, matches or shows. With `without`, it would only fire more than once."""
+    lists = re.findall(r"\b(?:by|on|ignoring) \(([^)]*)\)", alert["expr"])
+    return {*re.findall(r"\w+", " ".join(lists)), *re.findall(r'(\w+)(?:=~|!~|!=|=)"', alert["expr"]),
+            *re.findall(r"\$labels\.(\w+)", " ".join(alert["annotations"].values()))}
 
 
 def dashboard_problems(dashboard: Doc) -> list[str]:

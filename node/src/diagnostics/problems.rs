@@ -149,7 +149,7 @@ impl Problems {
             "PeerDown"
         };
         let rule = Rule::named(name).expect("the rule is in RULES");
-        let labels = [("node".to_owned(), missing.node.to_string())];
+        let labels = [("peer".to_owned(), missing.node.to_string())];
         let mut problem = Problem::new(reporter, rule, &labels);
         problem.details.insert(missing.message.clone());
         self.add(vec![problem]);
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_healthy_node_has_no_problems() {
-        let healthy = "roomcast_peer_up{node=\"2\"} 1\n\
+        let healthy = "roomcast_peer_up{peer=\"2\"} 1\n\
             roomcast_lease_held{group=\"0\"} 1\n\
             roomcast_memory_bytes 10\nroomcast_memory_max_bytes 100\n\
             roomcast_backend_waits_total 3\n\
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn each_kind_of_rule_reports_its_problem_with_details() {
-        let ill = "roomcast_peer_up{node=\"2\"} 1\nroomcast_peer_up{node=\"3\"} 0\n\
+        let ill = "roomcast_peer_up{peer=\"2\"} 1\nroomcast_peer_up{peer=\"3\"} 0\n\
             roomcast_memory_bytes 95\nroomcast_memory_max_bytes 100\n\
             roomcast_log_space_low 2\n\
             roomcast_token_checks_total{outcome=\"token_expired\"} 20\n";
@@ -251,7 +251,7 @@ mod tests {
     fn each_unsafe_state_is_one_problem() {
         let round_trip = |seconds: &str, max: &str| {
             format!(
-                "roomcast_peer_round_trip_seconds{{node=\"2\"}} {seconds}\n\
+                "roomcast_peer_round_trip_seconds{{peer=\"2\"}} {seconds}\n\
                  roomcast_peer_round_trip_max_seconds {max}"
             )
         };
@@ -337,7 +337,7 @@ mod tests {
     #[test]
     fn the_same_problem_on_two_nodes_is_reported_once() {
         let at = |node| {
-            let now = Reading::of("roomcast_peer_up{node=\"3\"} 0\n", Instant::now());
+            let now = Reading::of("roomcast_peer_up{peer=\"3\"} 0\n", Instant::now());
             problems(node, &VecDeque::new(), &now)
         };
         let mut problems = Problems::default();

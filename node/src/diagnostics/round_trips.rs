@@ -26,7 +26,7 @@ impl RoundTrip {
         let round_trip = |sample: &Sample| {
             Some(Self {
                 from: node,
-                to: sample.label("node")?.parse().ok()?,
+                to: sample.label("peer")?.parse().ok()?,
                 ms: milliseconds(sample.value),
                 max_ms: max.filter(|max| *max > 0.0).map(milliseconds),
             })

@@ -307,11 +307,11 @@ metrics_table! {
         "Index of the last applied entry, by group";
     Gauge leading(group) "roomcast_leading"
         "1 while this node is the leader, by group";
-    Gauge peer_up(node) "roomcast_peer_up"
-        "1 while a member responds to this node and 0 otherwise, by node";
-    Gauge peer_round_trip_seconds(node) "roomcast_peer_round_trip_seconds"
-        "Round-trip time to a member in seconds (the shortest of the last three), by node; NaN \
-         while the member does not respond";
+    Gauge peer_up(peer) "roomcast_peer_up"
+        "1 while a member responds to this node and 0 otherwise, by its node ID";
+    Gauge peer_round_trip_seconds(peer) "roomcast_peer_round_trip_seconds"
+        "Round-trip time to a member in seconds (the shortest of the last three), by its node ID; \
+         NaN while the member does not respond";
     Gauge peer_round_trip_max_seconds() "roomcast_peer_round_trip_max_seconds"
         "The peer-round-trip setting in seconds; NaN on a gateway";
     Gauge gateways_lost() "roomcast_gateways_lost"

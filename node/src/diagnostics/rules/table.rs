@@ -135,7 +135,7 @@ pub(crate) const RULES: &[Rule] = &[
     },
     Rule {
         scope: RuleScope::AnyNode,
-        what: "node {node} does not respond",
+        what: "node {peer} does not respond",
         help: "check the node's server log and restart it; if its disk is lost, replace it with a \
              new node",
         see: "guides/cluster.md#members",
