@@ -17,12 +17,16 @@ const POLL: Duration = Duration::from_millis(200);
 const NEXT_NAME: Duration = Duration::from_millis(1100);
 
 /// Runs `roomcast backup` with these words at a node.
-async fn backup(cluster: &Cluster, index: usize, words: &[&str]) -> Result<String, String> {
+pub(crate) async fn backup(
+    cluster: &Cluster,
+    index: usize,
+    words: &[&str],
+) -> Result<String, String> {
     let api = cluster.addrs[index].api.to_string();
     roomcast(&[&["backup"], words, &["--api", &api]].concat()).await
 }
 
-fn names(folder: &Path) -> Vec<String> {
+pub(crate) fn names(folder: &Path) -> Vec<String> {
     let entries = fs::read_dir(folder).unwrap();
     let name = |entry: fs::DirEntry| entry.file_name().into_string().unwrap();
     let mut names: Vec<String> = entries.map(Result::unwrap).map(name).collect();
@@ -127,39 +131,4 @@ async fn a_missing_backup_is_an_error_until_one_is_recorded() {
         ensure(!is_overdue().await, "the backup is still overdue")
     })
     .await;
-}
-
-#[tokio::test]
-async fn a_repeated_restore_job_changes_nothing() {
-    let cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
-    let file = cluster.folder().join("x.backup");
-    let file = file.to_str().unwrap();
-    backup(&cluster, 0, &["--to", file]).await.unwrap();
-    let restore = async |dir: &Path, from: &str, service: &str| {
-        let node = "restore --node-id 1 --initial-cluster 1=127.0.0.1:1 --data-dir";
-        let rest = [
-            dir.to_str().unwrap(),
-            "--from",
-            from,
-            "--unless-serving",
-            service,
-        ];
-        roomcast(&Vec::from_iter(node.split(' ').chain(rest))).await
-    };
-    let (new, serving) = (cluster.folder().join("new"), cluster.addrs[0].client);
-    let report = restore(&new, file, &serving.to_string()).await.unwrap();
-    assert!(report.contains("a cluster is running") && !new.exists());
-    let closed = "127.0.0.1:1";
-    assert!(restore(&new, "missing", closed).await.is_err());
-    assert!(
-        restore(&new, file, closed)
-            .await
-            .unwrap()
-            .contains("now holds")
-    );
-    // The backup may have been deleted since, and the node may be running.
-    for dir in [new, cluster.data_dir(0)] {
-        let report = restore(&dir, "missing", closed).await.unwrap();
-        assert!(report.contains("already holds data"), "{report}");
-    }
 }

@@ -112,7 +112,7 @@ async fn check_clients(addr: SocketAddr) {
 async fn config_check(seed: SocketAddr, limit: &str) -> (Option<i32>, String) {
     let mut check = Command::new(roomcast_binary().unwrap());
     check.args(["config", "check", "--seeds", &seed.to_string()]);
-    check.args(["--memory-limit", limit]);
+    check.args(["--memory-limit", limit, "--wait", "5s"]);
     check.args(["--mode", "development", "--data-dir", "/nonexistent"]);
     check.env(
         "ROOMCAST_SECRET",
@@ -127,13 +127,13 @@ async fn config_check(seed: SocketAddr, limit: &str) -> (Option<i32>, String) {
 
 /// The state is full, and the smallest member has 128 MiB.
 async fn check_limits(member: SocketAddr, gateway: SocketAddr) {
-    for (seed, limit, expected) in [
-        (member, "256MiB", "has 84MiB for it\n"),
-        (member, "128MiB", "has 36MiB for it"),
-        (gateway, "128MiB", "not checked"),
+    for (seed, limit, exit, expected) in [
+        (member, "256MiB", 0, "has 84MiB for it\n"),
+        (member, "128MiB", 0, "has 36MiB for it"),
+        (gateway, "128MiB", 1, "not checked"),
     ] {
         let (code, text) = config_check(seed, limit).await;
-        assert!(code == Some(0) && text.contains(expected), "{text}");
+        assert!(code == Some(exit) && text.contains(expected), "{text}");
     }
 }
 
@@ -159,7 +159,7 @@ async fn a_memory_limit_that_the_state_does_not_fit_is_rejected_before_a_restart
 
     cluster.nodes[0].pause().unwrap();
     let (code, text) = config_check(peer, "128MiB").await;
-    assert!(code == Some(0) && text.contains("not checked"), "{text}");
+    assert!(code == Some(1) && text.contains("not checked"), "{text}");
     cluster.nodes[0].kill9().unwrap();
 }
 

@@ -13,6 +13,7 @@ use roomcast_proto::backup::Header;
 use time::OffsetDateTime;
 
 use super::LAST_DATE_MS;
+use super::save::{ReadBack, read_back};
 
 const PREFIX: &str = "roomcast-";
 const SUFFIX: &str = ".backup";
@@ -27,13 +28,22 @@ pub(crate) fn file_name(header: &Header) -> String {
     let at = OffsetDateTime::from_unix_timestamp(seconds).expect("the year has four digits");
     let (year, month, day) = (at.year(), u8::from(at.month()), at.day());
     let (hour, minute, second) = at.to_hms();
-    // The ID comes from the network, so it must not be able to name another folder.
-    let cluster = header.cluster_id.chars();
-    let cluster = cluster.filter(char::is_ascii_alphanumeric);
-    let cluster: String = cluster.take(CLUSTER_CHARS).collect();
+    let cluster = cluster(header);
     format!(
         "{PREFIX}{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z-{cluster}{SUFFIX}"
     )
+}
+
+/// The start of the names of a cluster's partial files in a folder.
+pub(crate) fn series(header: &Header) -> String {
+    format!("{PREFIX}{}", cluster(header))
+}
+
+fn cluster(header: &Header) -> String {
+    // The ID comes from the network, so it must not be able to name another folder.
+    let cluster = header.cluster_id.chars();
+    let cluster = cluster.filter(char::is_ascii_alphanumeric);
+    cluster.take(CLUSTER_CHARS).collect()
 }
 
 /// Returns the cluster in a name of [`file_name`], or `None` for any other name.
@@ -56,14 +66,38 @@ pub(crate) fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Deletes all but `keep` backups of the cluster that `written` belongs to, and returns their
-/// number. Backups with a later time stay and do not count, because one of the clocks was wrong.
-pub(crate) fn prune(folder: &Path, written: &Path, keep: NonZeroU32) -> io::Result<usize> {
+/// The backups of the same cluster before `new`, the newest first. Backups with a later time are
+/// never deleted and do not count, because one of the clocks was wrong.
+fn older(folder: &Path, new: &Path) -> io::Result<Vec<PathBuf>> {
     let mut others = list(folder)?;
-    others.retain(|path| path.as_path() < written && cluster_of(path) == cluster_of(written));
-    let excess = others.get(keep.get() as usize - 1..).unwrap_or_default();
-    excess.iter().try_for_each(fs::remove_file)?;
-    Ok(excess.len())
+    others.retain(|path| path.as_path() < new && cluster_of(path) == cluster_of(new));
+    Ok(others)
+}
+
+fn delete<'a>(mut paths: impl Iterator<Item = &'a PathBuf>) -> io::Result<usize> {
+    paths.try_fold(0, |count, path| match fs::remove_file(path) {
+        // Another backup has deleted it.
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(count),
+        deleted => deleted.map(|()| count + 1),
+    })
+}
+
+/// Deletes all but `keep` backups of the cluster that `written` belongs to, and returns their
+/// number. Blocks.
+pub(crate) fn prune(folder: &Path, written: &Path, keep: NonZeroU32) -> io::Result<usize> {
+    delete(older(folder, written)?.iter().skip(keep.get() as usize - 1))
+}
+
+/// Deletes all but `spared` backups before `unwritten`, and returns their number. The newest one
+/// that can be restored always stays. Without such a backup, all stay. Blocks.
+pub(crate) fn make_room(folder: &Path, unwritten: &Path, spared: usize) -> io::Result<usize> {
+    let older = older(folder, unwritten)?;
+    let excess = older.get(spared..).unwrap_or_default();
+    let is_good = |path: &&PathBuf| read_back(path, ReadBack::Restorable).is_ok();
+    match excess.first().and_then(|_| older.iter().find(is_good)) {
+        Some(good) => delete(excess.iter().filter(|path| *path != good)),
+        None => Ok(0),
+    }
 }
 
 #[cfg(test)]

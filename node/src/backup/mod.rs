@@ -3,6 +3,7 @@
 //! - `file`: the file format.
 //! - `events`: what a backup contains for each group.
 //! - `group`: reads and checks one group of a backup.
+//! - `save`: writes a backup to a file.
 //! - `folder`: names the backups in a folder, and deletes the old ones.
 //! - `disk`: backs up the data directory of a stopped node.
 //! - `node`: backs up a running cluster.
@@ -16,6 +17,7 @@ mod file;
 mod events;
 pub(crate) mod folder;
 mod group;
+mod save;
 
 mod disk;
 mod node;
@@ -26,7 +28,6 @@ mod restore;
 mod tests;
 
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) use disk::DirectoryContents;
@@ -36,6 +37,7 @@ pub(crate) use restore::{NewCluster, Restored, restore};
 use roomcast_proto::backup::{Group, Header};
 use roomcast_raft::offline::OfflineError;
 use roomcast_types::ids::GroupId;
+pub(crate) use save::{ReadBack, destination, save};
 
 /// The end of the year 9999.
 pub(crate) const LAST_DATE_MS: u64 = 253_402_300_799_000;
@@ -62,6 +64,16 @@ pub(crate) enum BackupError {
     /// The backup cannot be written.
     #[error("cannot write the backup")]
     Write(#[source] io::Error),
+}
+
+/// Reads only the header of a backup. Blocks.
+pub(crate) fn header(from: impl Read) -> Result<Header, FileError> {
+    file::Reader::open(from).map(|(_, header)| header)
+}
+
+/// The random ID of a backup.
+pub(crate) fn id(header: &Header) -> String {
+    header.id.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Checks that a backup is complete and undamaged, and returns its header. It needs little memory,
@@ -141,17 +153,6 @@ pub(crate) fn describe_undone(header: &Header) -> String {
          client tokens\nlater changes of fences, event deletions and lifts may be lost too: \
          repeat them; the server logs of the old nodes name them"
     )
-}
-
-/// Returns the regular file that a backup to `path` creates or replaces.
-pub(crate) fn destination(path: &Path) -> io::Result<PathBuf> {
-    match path.symlink_metadata() {
-        Ok(_) if !path.is_file() => Err(io::Error::other(
-            "it is not a regular file; expected: a file, or a link to one",
-        )),
-        Ok(found) if found.is_symlink() => path.canonicalize(),
-        _ => Ok(path.to_owned()),
-    }
 }
 
 fn date(unix_ms: u64) -> String {

@@ -109,7 +109,7 @@ pub(crate) fn restore(
 
 fn cluster_id(header: &pb::Header, cluster: &NewCluster) -> String {
     let members = canonical(&cluster.members);
-    let id: String = header.id.iter().map(|byte| format!("{byte:02x}")).collect();
+    let id = super::id(header);
     let split = if cluster.is_split { "\nsplit" } else { "" };
     let text = format!(
         "{}\n{id}\n{members}\n{RESTORE_VERSION}{split}",

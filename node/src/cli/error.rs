@@ -56,6 +56,14 @@ pub(crate) enum OperatorError {
     /// The node did not respond.
     #[error(transparent)]
     Request(#[from] RequestError),
+    /// A proxy responded in place of the node.
+    #[error("a proxy at {address} reached no node, and responded with status {status}")]
+    Proxy {
+        /// The address that was called.
+        address: String,
+        /// HTTP status.
+        status: u16,
+    },
     /// The node responded with an error.
     #[error("the request failed with status {status}: {message}")]
     Refused {
@@ -72,4 +80,15 @@ pub(crate) enum OperatorError {
         /// The parse error.
         source: serde_json::Error,
     },
+}
+
+impl OperatorError {
+    /// Whether no node has responded, although one may later.
+    pub(super) fn is_unreachable(&self) -> bool {
+        match self {
+            Self::Request(RequestError::Connect { source, .. }) => !source.is_tls_mismatch,
+            Self::Request(_) | Self::Proxy { .. } | Self::NoNode { .. } => true,
+            _ => false,
+        }
+    }
 }

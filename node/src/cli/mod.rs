@@ -24,6 +24,8 @@
 //! - `error`: the error of the commands that call the API port.
 //! - `fences`: reads and changes a cell's fences.
 //! - `known_cluster`: finds the cluster's addresses and secret in a node's configuration.
+//! - `retry`: repeats a request while the network does not carry it.
+//! - `serving`: finds out whether a cluster serves at an address.
 //! - `signer`: signs client tokens with the key that the document names.
 //! - `settings`: the flags that are generated from the configuration keys.
 //! - `text`: formatting helpers.
@@ -58,9 +60,11 @@ mod pre_stop;
 mod recover;
 mod remove_node;
 mod restore;
+mod retry;
 mod revocations;
 mod runtime;
 mod serve;
+mod serving;
 mod settings;
 mod signer;
 mod snapshot;

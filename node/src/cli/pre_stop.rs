@@ -3,23 +3,21 @@
 
 use std::time::Duration;
 
-use super::Failure;
-use crate::config::parse;
+use super::{Failure, retry};
 use crate::kubernetes::pod::Pod;
 
 /// Run the preStop hook of a Kubernetes pod; needs no shell
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// How long to wait for Kubernetes to stop sending new clients
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = duration)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = retry::duration)]
     delay: Duration,
     /// Fail unless the pod can read its StatefulSet, which a node needs to leave in a scale-down
     #[arg(long)]
     read_statefulset: bool,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    parse::duration(text).ok_or_else(|| format!("expected: {}", parse::DURATION_FORM))
+    /// With --read-statefulset: how long to retry while the Kubernetes API cannot be reached
+    #[arg(long, value_name = "TIME", default_value = retry::WAIT, value_parser = retry::duration)]
+    wait: Duration,
 }
 
 pub(super) async fn run(args: &Args) -> Result<&'static str, Failure> {
@@ -27,6 +25,6 @@ pub(super) async fn run(args: &Args) -> Result<&'static str, Failure> {
     if !args.read_statefulset {
         return Ok("the delay has passed");
     }
-    Pod::current()?.size().await?;
+    Pod::current()?.size_within(args.wait).await?;
     Ok("this pod can read its StatefulSet")
 }

@@ -2,18 +2,16 @@
 //! accepts that events may be missing, it bootstraps a new cluster from that disk.
 
 use std::fmt::Write as _;
-use std::fs::File;
-use std::io::{BufWriter, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
 use std::time::{Duration, UNIX_EPOCH};
 
+use roomcast_platform::logging::with_causes;
 use roomcast_raft::peers::PeerAddress;
 
 use super::Failure;
 use super::restore::{describe_cluster, invalid_flag, members, random_cluster_token, wait};
 use super::settings::{self, SOURCES_HELP, SettingFlags};
 use crate::app::stored_state;
-use crate::backup::{self, DirectoryContents, NewCluster};
+use crate::backup::{self, DirectoryContents, NewCluster, ReadBack};
 use crate::config::RecoverSettings;
 
 /// The settings of `serve` that locate the node.
@@ -72,7 +70,7 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         return Ok(output);
     }
     if let Some(path) = &args.to {
-        save(&disk, path).map_err(|error| format!("{path}: {error}"))?;
+        save(&disk, path).map_err(|error| format!("{path}: {}", with_causes(&*error)))?;
         write!(
             output,
             "\n\nwrote the backup {path}; restore it with `roomcast restore`, and then run \
@@ -116,15 +114,9 @@ fn own(config: &RecoverSettings, disk: &DirectoryContents) -> Result<PeerAddress
 
 fn save(disk: &DirectoryContents, path: &str) -> Result<(), Failure> {
     let path = backup::destination(path.as_ref())?;
-    let part = format!("{}.part", path.display());
-    let mut options = File::options();
-    // Anyone who can read a backup can impersonate any client.
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut to = BufWriter::new(options.open(&part)?);
-    disk.write(&mut to)?;
-    to.flush()?;
-    to.get_ref().sync_all()?;
-    Ok(std::fs::rename(&part, path)?)
+    let series = path.file_name().unwrap_or_default();
+    let saved = backup::save(&path, series, ReadBack::Checksums, |to| disk.write(to));
+    Ok(saved?)
 }
 
 fn report(dir: &str, disk: &DirectoryContents) -> String {

@@ -63,4 +63,5 @@ pub(crate) use bundle::BundleError;
 pub use cors::Cors;
 pub use port::{ClientPort, ClientPortParts};
 pub use settings::HttpSettings;
+pub(crate) use shared::READY_TEXT;
 pub use shared::Readiness;

@@ -21,6 +21,9 @@ use super::respond::{self, RequestRejection, refused};
 use super::settings::HttpSettings;
 use super::unknown_sids::UnknownSids;
 
+/// The body of a ready node's response to `/readyz`.
+pub(crate) const READY_TEXT: &str = "ready\n";
+
 /// Whether the node should get new clients; for `/readyz`.
 pub trait Readiness: Send + Sync {
     /// Checks that every group has a quorum and is caught up.
@@ -133,7 +136,7 @@ impl Shared {
             self.readiness.ready()
         };
         match ready {
-            Ok(()) => respond::text(StatusCode::OK, "ready\n"),
+            Ok(()) => respond::text(StatusCode::OK, READY_TEXT),
             Err(missing) => respond::text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 format!("not ready: {missing}\n"),

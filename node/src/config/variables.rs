@@ -12,11 +12,12 @@ use super::warnings::Warning;
 const PREFIX: &str = "ROOMCAST_";
 /// Variables that are read elsewhere: by logging, by the children of `roomcast dev`, by a node in a
 /// StatefulSet, by `roomcast config check`, and by the project's tests.
-const OTHERS: [&str; 5] = [
+const OTHERS: [&str; 6] = [
     "LOG",
     "PARENT_PIPE",
     "LEAVE_TIMEOUT",
     "CHECK_CLUSTER",
+    "CHECK_IF_SERVING",
     "BIN",
 ];
 /// Suffixes of the variables that Kubernetes and Docker define for a service named `roomcast`.

@@ -151,7 +151,8 @@ impl Pod {
         self.size_within(DEADLINE).await
     }
 
-    async fn size_within(&self, time: Duration) -> Result<Size, PodError> {
+    /// Like [`Self::size`], with another deadline.
+    pub(crate) async fn size_within(&self, time: Duration) -> Result<Size, PodError> {
         let deadline = Instant::now() + time;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

@@ -50,6 +50,8 @@ pub struct SendError {
     pub message: String,
     /// Whether no connection was opened, so that the request's content cannot be the cause.
     pub is_unreachable: bool,
+    /// Whether TLS rejected the server, for example its certificate. A retry does not help then.
+    pub is_tls_mismatch: bool,
 }
 
 impl From<String> for SendError {
@@ -57,6 +59,7 @@ impl From<String> for SendError {
         Self {
             message,
             is_unreachable: false,
+            is_tls_mismatch: false,
         }
     }
 }
@@ -132,6 +135,7 @@ impl Client {
             SendError {
                 message,
                 is_unreachable: error.is_connect(),
+                is_tls_mismatch: is_of_tls(&error),
             }
         })
     }
@@ -142,6 +146,14 @@ impl Client {
             Some(proxy) => format!("{} (through the proxy {})", redacted(url), proxy.uri()),
             None => redacted(url),
         }
+    }
+}
+
+fn is_of_tls(error: &(dyn Error + 'static)) -> bool {
+    // The `source` of an I/O error skips the error that it wraps.
+    match error.downcast_ref::<io::Error>() {
+        Some(error) => error.get_ref().is_some_and(|inner| is_of_tls(inner)),
+        None => error.is::<rustls::Error>() || error.source().is_some_and(is_of_tls),
     }
 }
 

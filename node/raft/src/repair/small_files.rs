@@ -6,7 +6,7 @@
 //! - `node.json`: the node does not start.
 //! - `life.json`, `log/synced`: the disk is in doubt.
 //! - `superseded.json`: the node still does not serve.
-//! - `addresses.json`, `last-backup.json`, `memory.json`, `provider-keys-*.json`:
+//! - `addresses.json`, `last-backup.json`, `memory.json`, `restored.json`, `provider-keys-*.json`:
 //!   the node deletes the file, and starts without it.
 
 use std::collections::BTreeSet;
@@ -30,8 +30,10 @@ const ESSENTIAL: [&str; 3] = [
 
 /// Whether this is one of the node's other JSON files. An operator's files must stay unchanged.
 fn is_optional(name: &str) -> bool {
-    matches!(name, "addresses.json" | "last-backup.json" | "memory.json")
-        || (name.starts_with("provider-keys-") && name.ends_with(".json"))
+    matches!(
+        name,
+        "addresses.json" | "last-backup.json" | "memory.json" | "restored.json"
+    ) || (name.starts_with("provider-keys-") && name.ends_with(".json"))
 }
 
 /// Repairs the JSON files of a directory that was just locked, and returns the damaged ones.

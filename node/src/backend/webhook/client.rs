@@ -117,8 +117,8 @@ impl Client {
         };
         let client = self.http[usize::from(needs_tls)].get_or_try_init(create);
         client.await.map_err(|message| SendError {
-            message,
             is_unreachable: true,
+            ..SendError::from(message)
         })
     }
 

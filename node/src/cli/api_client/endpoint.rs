@@ -64,7 +64,9 @@ impl Endpoint {
                 match own.probe().await {
                     Ok(()) => return Ok(own),
                     // Another attempt might reach the node, but without TLS and without the token.
-                    Err(error @ RequestError::Timeout { .. }) => return Err(error.into()),
+                    Err(error @ OperatorError::Request(RequestError::Timeout { .. })) => {
+                        return Err(error);
+                    }
                     Err(_) => {}
                 }
             }
@@ -123,11 +125,12 @@ impl Endpoint {
         })
     }
 
-    /// Sends a request without a token. Any response counts.
-    async fn probe(&self) -> Result<(), RequestError> {
+    /// Sends a request without a token. Any response of a node counts.
+    async fn probe(&self) -> Result<(), OperatorError> {
         let (trust, request) = (self.trust.as_ref(), ApiRequest::get("/"));
         let response = request_trusting(&self.address, trust, request, PROBE_TIMEOUT).await;
-        response.map(drop)
+        let (status, body) = response?;
+        super::reject_proxy(&self.address, status, &body)
     }
 }
 

@@ -148,6 +148,7 @@ impl ApiClient {
         {
             bytes.extend_from_slice(&chunk);
         }
+        reject_proxy(address, download.status, &bytes)?;
         let response = tree::read_unbounded(&bytes).unwrap_or_default();
         Err(response_error(download.status, &response))
     }
@@ -202,11 +203,6 @@ impl ApiClient {
         }
     }
 
-    /// Like [`Self::address`], before the first request.
-    pub(super) async fn chosen_address(&self) -> Result<String, OperatorError> {
-        Ok(self.endpoint().await?.address.clone())
-    }
-
     /// Sends a POST with `body`, or a GET if there is none.
     async fn call(&self, path: &str, body: Option<&Value>) -> Result<Value, OperatorError> {
         let endpoint = self.endpoint().await?;
@@ -216,6 +212,7 @@ impl ApiClient {
         let token = token.as_deref();
         let request = ApiRequest { path, body, token };
         let (status, bytes) = request_trusting(&address, trust, request, API_TIMEOUT).await?;
+        reject_proxy(&address, status, &bytes)?;
         let response = tree::read_unbounded(&bytes)
             .map_err(|source| OperatorError::Foreign { address, source })?;
         match status.is_success() {
@@ -271,6 +268,18 @@ impl ApiClient {
 /// Percent-encodes the value of a query parameter.
 pub(super) fn encode(value: &str) -> String {
     value.bytes().map(percent_encode).collect()
+}
+
+/// Fails if a proxy has responded in place of a node. A node's errors have a message.
+fn reject_proxy(address: &str, status: StatusCode, body: &[u8]) -> Result<(), OperatorError> {
+    let has_message = |response: Value| response["error"]["message"].is_string();
+    match status.as_u16() {
+        status @ 502..=504 if !tree::read_unbounded(body).is_ok_and(has_message) => {
+            let address = address.to_owned();
+            Err(OperatorError::Proxy { address, status })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn response_error(status: StatusCode, response: &Value) -> OperatorError {

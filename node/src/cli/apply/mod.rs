@@ -14,9 +14,10 @@ use roomcast_platform::printable;
 use roomcast_platform::tls::SECRET_FORM;
 use tokio::time::{Instant, sleep};
 
+use super::retry::duration;
 use super::settings::{self, SettingFlags};
 use super::{Failure, block_on, print};
-use crate::config::{Bundle, ConfigError, ConfigErrors, Document, Mode, OperatorSettings, parse};
+use crate::config::{Bundle, ConfigError, ConfigErrors, Document, Mode, OperatorSettings};
 use crate::document::{DocumentError, InEffect, Operator, Preview};
 
 /// The exit code when a lowered limit waits for its confirmation.
@@ -73,10 +74,6 @@ pub(super) struct Args {
     /// Respond to HTTP requests here, with 200 while the document is in effect and otherwise 503
     #[arg(long, value_name = "IP:PORT", requires = "watch")]
     ready_addr: Option<SocketAddr>,
-}
-
-fn duration(text: &str) -> Result<Duration, String> {
-    parse::duration(text).ok_or_else(|| format!("expected {}", parse::DURATION_FORM))
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {

@@ -8,20 +8,21 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use download::Target;
+use download::{Target, Written};
 use roomcast_platform::printable;
 use roomcast_proto::backup::Header;
 use roomcast_types::units::show_mebibytes;
 use serde_json::json;
 
-use super::Failure;
 use super::api_client::ApiClient;
 use super::error::OperatorError;
 use super::restore::invalid_flag;
+use super::{Failure, retry};
 use crate::api::http::backups::{RECORD_BACKUP_PATH, RecordBackup};
 use crate::app::memory_of;
-use crate::backup::{self, FileError, Verified, folder};
+use crate::backup::{self, BackupError, FileError, Verified, folder};
 use crate::config::Role;
 
 /// Write a backup of the whole cluster to a file, or verify such a file
@@ -31,7 +32,7 @@ pub(super) struct Args {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    client: ApiClient,
+    node: PatientClient,
     /// Destination of the backup: a file, a directory, or - for standard output
     #[arg(long, value_name = "FILE", required = true)]
     to: Option<String>,
@@ -42,6 +43,26 @@ pub(super) struct Args {
     /// Do not record the file as the cluster's last good backup, because it has yet to be uploaded
     #[arg(long)]
     no_record: bool,
+}
+
+// The flags of the commands that call a node.
+#[derive(Debug, clap::Args)]
+struct PatientClient {
+    #[command(flatten)]
+    client: ApiClient,
+    /// How long to retry while no node can be reached
+    #[arg(long, value_name = "TIME", default_value = retry::WAIT, value_parser = retry::duration)]
+    wait: Duration,
+}
+
+impl PatientClient {
+    async fn call<T>(
+        &self,
+        request: impl AsyncFn(&ApiClient) -> Result<T, OperatorError>,
+    ) -> Result<T, OperatorError> {
+        let attempt = async || request(&self.client).await;
+        retry::within(self.wait, attempt, OperatorError::is_unreachable).await
+    }
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -55,7 +76,7 @@ enum Command {
     /// Verify a backup, and record it as the cluster's last good one
     Record {
         #[command(flatten)]
-        client: Box<ApiClient>,
+        node: Box<PatientClient>,
         /// The backup, or a directory of --keep for its newest backup
         #[arg(value_name = "FILE")]
         file: PathBuf,
@@ -70,44 +91,53 @@ pub(crate) enum BackupCommandError {
     Node(#[from] OperatorError),
     /// The downloaded backup is incomplete or invalid.
     #[error("no backup was written: {0}")]
-    File(#[from] FileError),
+    File(Box<BackupError>),
     /// The file cannot be written.
-    #[error("{path}: {source}")]
+    #[error("{}: {error}{remedy}", .path.display())]
     Write {
         /// The destination file.
-        path: String,
+        path: PathBuf,
         /// The I/O error.
-        source: io::Error,
+        error: io::Error,
+        /// Empty, or the end of the message.
+        remedy: &'static str,
     },
+    /// The folder has more backups than `--keep` allows.
+    #[error("{} is complete, but older backups could not be deleted", .0.display())]
+    Prune(PathBuf, #[source] io::Error),
+}
+
+impl From<FileError> for BackupCommandError {
+    fn from(error: FileError) -> Self {
+        Self::File(Box::new(error.into()))
+    }
 }
 
 /// Returns the text to print, or `None` if the backup went to standard output.
 pub(super) async fn run(args: &Args) -> Result<Option<String>, Failure> {
     match &args.command {
         None => {
-            let target = target(args).await?;
+            let target = target(args)?;
             Ok(write(args, target).await?)
         }
         Some(Command::Verify { file }) => Ok(Some(report(file, &verify(file)?))),
-        Some(Command::Record { client, file }) => {
+        Some(Command::Record { node, file }) => {
             let file = newest_if_folder(file)?;
             let header = verify(&file)?.header;
-            record(client, &header).await?;
+            record(node, &header).await?;
             let contents = backup::describe(&header);
             Ok(Some(format!("{}: recorded {contents}", file.display())))
         }
     }
 }
 
-async fn target(args: &Args) -> Result<Target, Failure> {
+fn target(args: &Args) -> Result<Target, Failure> {
     let to = args.to.as_deref().expect("clap requires this flag");
-    match args.keep {
-        None => Ok(Target::of(to)),
-        Some(keep) if Path::new(to).is_dir() => Ok(Target::Folder {
-            folder: PathBuf::from(to),
-            keep,
-            source: args.client.chosen_address().await?,
-        }),
+    let (path, keep) = (PathBuf::from(to), args.keep);
+    match keep {
+        None if to == "-" => Ok(Target::Stdout),
+        _ if path.is_dir() => Ok(Target::Folder { folder: path, keep }),
+        None => Ok(Target::File(path)),
         Some(_) => {
             let expected = "an existing directory, because --keep is set";
             Err(invalid_flag("to", "is not a directory", expected))
@@ -116,31 +146,63 @@ async fn target(args: &Args) -> Result<Target, Failure> {
 }
 
 async fn write(args: &Args, target: Target) -> Result<Option<String>, BackupCommandError> {
-    let written = download::to(args.client.backup().await?, target).await?;
-    let contents = backup::describe(&written.header);
+    let written = fetch(&args.node, &target).await?;
+    let mut contents = backup::describe(&written.header);
     // Only the reader of standard output knows whether the backup has arrived.
     let Some(path) = written.path else {
         eprintln!("{contents}");
         return Ok(None);
     };
     if !args.no_record
-        && let Err(error) = record(&args.client, &written.header).await
+        && let Err(error) = record(&args.node, &written.header).await
     {
         eprintln!(
             "warning: the backup is complete, but the cluster has not recorded it: {}",
             printable::lines(&error.to_string())
         );
     }
-    let remark = written.remark;
-    Ok(Some(format!("{}: {contents}{remark}", path.display())))
+    if written.has_replaced {
+        contents.push_str(" (replaced the existing file)");
+    }
+    if let (Target::Folder { folder, .. }, Some(keep)) = (&target, args.keep) {
+        match folder::prune(folder, &path, keep) {
+            Ok(0) => {}
+            Ok(count) => contents.push_str(&format!(" (deleted {count} older)")),
+            Err(error) => return Err(BackupCommandError::Prune(path, error)),
+        }
+    }
+    Ok(Some(format!("{}: {contents}", path.display())))
 }
 
-async fn record(client: &ApiClient, header: &Header) -> Result<(), OperatorError> {
+/// Downloads a backup, and once more if old backups had to make room for it.
+async fn fetch(node: &PatientClient, target: &Target) -> Result<Written, BackupCommandError> {
+    let attempt = async || {
+        let download = node.call(async |client| client.backup().await).await?;
+        download::to(download, target.clone()).await
+    };
+    let outcome = attempt().await;
+    if let Err(BackupCommandError::Write { path, error, .. }) = &outcome
+        && let Target::Folder { folder, keep } = target
+        && let Some(keep) = keep
+    {
+        // Some file systems report a lack of space with another error. Only the backups beyond
+        // `keep` go then, and not the one that the new backup would displace.
+        let spared = keep.get() as usize - usize::from(download::is_full(error));
+        if let Ok(count @ 1..) = folder::make_room(folder, path, spared) {
+            eprintln!("deleted {count} older to make room: {error}");
+            return attempt().await;
+        }
+    }
+    outcome
+}
+
+async fn record(node: &PatientClient, header: &Header) -> Result<(), OperatorError> {
     let body = json!(RecordBackup {
         cluster_id: header.cluster_id.clone(),
         taken_ms: header.taken_ms,
     });
-    client.post(RECORD_BACKUP_PATH, &body).await.map(drop)
+    let post = async |client: &ApiClient| client.post(RECORD_BACKUP_PATH, &body).await;
+    node.call(post).await.map(drop)
 }
 
 /// Opens a backup file, or standard input for `-`.

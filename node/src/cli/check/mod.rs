@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) use lookup::NAMESPACE;
+use roomcast_client::Transports;
 use roomcast_platform::files::credential_lines;
 use roomcast_platform::https::redacted;
 use roomcast_platform::process::EndSignals;
@@ -25,6 +26,7 @@ pub(crate) use target::{CheckError, Target};
 pub(crate) use watch::watch;
 
 use super::known_cluster::{ConfigFlag, LookupError};
+use super::retry;
 use super::signer::TokenRules;
 use crate::config::parse;
 
@@ -74,6 +76,9 @@ pub(super) struct Args {
         value_parser = clap::value_parser!(u64).range(1..=1000)
     )]
     clients: u64,
+    /// How long to retry the first connect, as in a new pod that a network policy admits late
+    #[arg(long, value_name = "TIME", value_parser = retry::duration)]
+    wait: Option<Duration>,
 }
 
 /// Why `roomcast check` failed.
@@ -109,6 +114,14 @@ type Outcome = Result<String, CheckFailure>;
 pub(super) async fn run(args: &Args) -> Result<String, CheckCommandError> {
     let is_room_given = args.room.as_ref().is_some_and(|room| !room.is_empty());
     let (mut target, rules) = target(args).await?;
+    if let Some(wait) = args.wait {
+        let connect = async || target.connect(Transports::Polling).await;
+        let is_broken = |error: &CheckError| matches!(error, CheckError::Broken { .. });
+        // The check itself reports any error.
+        if let Ok(connected) = retry::within(wait, connect, is_broken).await {
+            connected.client.close().await;
+        }
+    }
     let mut outcome = check(args, &target).await?;
     // Other namespaces may be for guests, so they see the check's own token only if they need one.
     if let Err(failure) = &outcome

@@ -1,12 +1,18 @@
 //! Checks that the state of the running cluster fits a node's memory limit.
 
+use std::time::Duration;
+
 use roomcast_platform::tls::MemberTls;
 use roomcast_platform::{printable, process};
 use roomcast_proto::peer::MeasureStateResponse;
+use roomcast_raft::measure_state;
 use roomcast_state::{MemoryDemand, StateBytes};
 use roomcast_types::units::show_mebibytes;
 
+use super::Unusable;
 use crate::app::{memory_of, node_limit};
+use crate::cli::serving::{self, Serving};
+use crate::cli::{Failure, retry};
 use crate::config::{Role, ServeConfig};
 
 /// The suggested limit lets the state grow by this fraction, so that it still passes a later check.
@@ -15,27 +21,42 @@ const GROWTH_DIVISOR: u64 = 8;
 /// they know each other's size only with a delay.
 const MARGIN_DIVISOR: u64 = 10;
 
-/// Returns the text to print, or the reason why the limit is too low.
-pub(super) async fn check(config: &ServeConfig, tls: &MemberTls) -> Result<String, String> {
+/// The check could not run.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the memory limit was not checked, because no node reported the size of the cluster's \
+     state\n  {}\ncheck the secret, and that this machine or pod may reach the peer ports. To \
+     repair a cluster that is down, omit --cluster, or set configCheck.scope=none in the Helm chart",
+    Vec::from_iter(.0.iter().map(|reason| printable::line(reason))).join("\n  ")
+)]
+struct Unmeasured(Vec<String>);
+
+/// Returns the text to print. It needs no measurement if the client port `service` shows that no
+/// cluster serves, because the change may then create or repair the cluster.
+pub(super) async fn check(
+    config: &ServeConfig,
+    tls: &MemberTls,
+    wait: Duration,
+    service: Option<&str>,
+) -> Result<String, Failure> {
     let mut addresses = config.identity.seeds.clone();
     if addresses.is_empty() {
         let members = config.identity.initial_cluster.iter();
         addresses.extend(members.map(|member| member.address.clone()));
     }
     let limit = node_limit(config.memory_limit, process::memory_max_bytes());
-    match roomcast_raft::measure_state(&addresses, tls).await {
-        Ok(running) => judge(config.role, limit, &running),
-        // This is no failure, because the change may create or repair the cluster.
-        Err(reasons) => {
-            let reasons = reasons
-                .iter()
-                .map(|it| format!("\n  {}", printable::line(it)));
-            Ok(format!(
-                "WARNING  the memory limit was not checked, because no node reported the size of \
-                 the cluster's state{}",
-                reasons.collect::<String>()
-            ))
+    let measure = async || measure_state(&addresses, tls).await.map_err(Unmeasured);
+    let idle = async {
+        let service = service?;
+        (serving::observe(service).await == Serving::No).then_some(service)
+    };
+    tokio::select! {
+        running = retry::within(wait, measure, |_| true) => {
+            Ok(judge(config.role, limit, &running?).map_err(Unusable)?)
         }
+        Some(service) = idle => Ok(format!(
+            "no cluster serves at {service}, so there is no state to compare the memory limit with"
+        )),
     }
 }
 

@@ -7,20 +7,21 @@ mod conflicts;
 mod memory;
 
 use std::path::Path;
+use std::time::Duration;
 
 use roomcast_platform::logging::{start_log, with_causes};
 use serde_json::json;
 
 use super::api_client::ApiClient;
 use super::settings::{SOURCES_HELP, SettingFlags};
-use super::{Failure, print, serve};
+use super::{Failure, print, retry, serve};
 use crate::api::http::settings::{
     CONFIRM_SETTINGS_PATH, PREVIEW_SETTINGS_PATH, PreviewSettings, SettingsConfirmed,
     SettingsPreview,
 };
 use crate::app::logging::warn_about_unknown_variables;
 use crate::app::preflight::Preflight;
-use crate::config::{KeyFiles, ServeConfig};
+use crate::config::{KeyFiles, ServeConfig, host_port};
 use crate::spelling::parse_switch;
 
 /// The reasons why a node would not work although each setting is valid.
@@ -52,10 +53,23 @@ struct CheckArgs {
         env = "ROOMCAST_CHECK_CLUSTER",
         hide_env_values = true,
         value_parser = switch,
-        help = "Also fail if the memory limit is too low for the state of the running cluster. \
-            Queries the peer ports in --seeds or --initial-cluster"
+        help = "Also fail if the memory limit is too low for the state of the running cluster, or \
+            if no node reports that state. Queries the peer ports in --seeds or --initial-cluster"
     )]
     cluster: bool,
+    /// With --cluster: pass without that report if this client port refuses connections or responds
+    /// with 503 for 10 seconds, as before a first install or a repair
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        env = "ROOMCAST_CHECK_IF_SERVING",
+        hide_env_values = true,
+        value_parser = address
+    )]
+    if_serving: Option<String>,
+    /// With --cluster: how long to retry while no node reports its state
+    #[arg(long, value_name = "TIME", default_value = retry::WAIT, value_parser = retry::duration)]
+    wait: Duration,
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -84,6 +98,14 @@ fn switch(text: &str) -> Result<bool, &'static str> {
     value.ok_or("expected: true or false")
 }
 
+/// An empty variable counts as unset.
+fn address(text: &str) -> Result<String, String> {
+    match text {
+        "" => Ok(String::new()),
+        _ => host_port(text).map_err(|(_, expected)| format!("expected: {expected}")),
+    }
+}
+
 pub(super) async fn run(args: &Args) -> Result<(), Failure> {
     match &args.command {
         Command::Check(args) => check(args)
@@ -105,8 +127,8 @@ async fn check(args: &CheckArgs) -> Result<(), Failure> {
         print(&format!("WARNING  {warning}"))?;
     }
     if args.cluster {
-        let outcome = memory::check(&config, loaded.peer_tls()).await;
-        print(&outcome.map_err(Unusable)?)?;
+        let service = args.if_serving.as_deref().filter(|it| !it.is_empty());
+        print(&memory::check(&config, loaded.peer_tls(), args.wait, service).await?)?;
     }
     print("the configuration is valid")?;
     let Some(api) = args.api.clone() else {

@@ -1,8 +1,12 @@
 //! `roomcast restore`: bootstraps a new cluster from a backup, one node's data directory at a time.
 //!
+//! - `source`: records from which backup a data directory was restored.
 //! - `wait`: keeps a node from starting until its data directory has been restored.
 
+mod source;
 pub(super) mod wait;
+
+use std::path::Path;
 
 use roomcast_raft::offline::{Reserved, founders};
 use roomcast_raft::peers::PeerAddress;
@@ -40,7 +44,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "FILE", required_unless_present = WAIT)]
     from: Option<String>,
     /// For an init container: restore nothing, but wait until the data directory holds a node's
-    /// data or this address accepts connections
+    /// data, or a ready node responds at this client port
     #[arg(
         id = WAIT,
         long = WAIT,
@@ -48,8 +52,8 @@ pub(super) struct Args {
         conflicts_with_all = ["from", NEW_CLUSTER]
     )]
     wait_unless_serving: Option<String>,
-    /// For a job that can be repeated: succeed without a restore if the data directory holds a
-    /// node's data, or if this address accepts connections
+    /// For a job that can be repeated: succeed if the data directory was already restored from
+    /// this backup, and fail if a ready node responds at this client port within 10 seconds
     #[arg(
         id = UNLESS_SERVING,
         long = UNLESS_SERVING,
@@ -82,10 +86,20 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
     if let Some(service) = &args.wait_unless_serving {
         return wait::for_data(&node.data_dir, &address(WAIT, service)?);
     }
-    if let Some(service) = &args.unless_serving
-        && let Some(reason) = wait::needless(&node.data_dir, &address(UNLESS_SERVING, service)?)?
-    {
-        return Ok(format!("{reason}; nothing was restored"));
+    let from = args.from.as_ref().expect("clap requires this flag");
+    let (dir, path) = (node.data_dir.display(), Path::new(from));
+    let service = args.unless_serving.as_deref();
+    let service = service.map(|it| address(UNLESS_SERVING, it)).transpose()?;
+    // A running node locks its directory, so the presence of its identity decides.
+    if service.is_some() && node.data_dir.join(wait::IDENTITY_FILE).exists() {
+        return match source::is(&node.data_dir, path, args.split) {
+            true => Ok(format!("{dir} was already restored from {from}")),
+            false => Err(format!(
+                "{dir} holds data that was not restored from {from}; nothing was restored, \
+                 because a restore needs an empty directory"
+            )
+            .into()),
+        };
     }
     let token = args.new_cluster.as_ref();
     if token.is_some_and(|token| token.len() < CLUSTER_TOKEN_LENGTH_MIN) {
@@ -99,8 +113,10 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         token: token.cloned().unwrap_or_else(random_cluster_token),
         is_split: args.split,
     };
-    let from = args.from.as_ref().expect("clap requires this flag");
-    let file = super::backup::open(from.as_ref())?;
+    let file = super::backup::open(path)?;
+    if let Some(service) = &service {
+        wait::require_no_cluster(service)?;
+    }
     let directory = Reserved::empty(&node.data_dir).map_err(BackupError::from)?;
     let restored = backup::restore(file, directory, &new_cluster);
     let restored = restored.map_err(|error| match error {
@@ -108,7 +124,8 @@ pub(super) fn run(args: &Args) -> Result<String, Failure> {
         other => Failure::from(other),
     })?;
     stored_state::record(&node.data_dir, restored.state_bytes).ok();
-    let dir = node.data_dir.display();
+    // Without this record, a repetition fails although the directory is restored.
+    source::record(&node.data_dir, path, &restored, args.split).ok();
     let mut output = format!("{dir} now holds {}", backup::describe(&restored.header));
     output.push_str(&describe_cluster(&restored, &new_cluster));
     let others = new_cluster.members.iter().map(|member| member.id);

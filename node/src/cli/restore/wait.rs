@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use roomcast_platform::process::EndSignals;
 use roomcast_raft::offline::{OfflineError, Reserved};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::cli::Failure;
+use crate::cli::serving::{self, Serving};
 
 /// A restore writes this file last, and every node's directory has it.
-const IDENTITY_FILE: &str = "node.json";
-/// Pause between two checks, and the time allowed for a connection.
+pub(super) const IDENTITY_FILE: &str = "node.json";
+/// Pause between two checks.
 const STEP: Duration = Duration::from_secs(1);
 
-/// Waits until `dir` has a node's data, or until `service` accepts connections. In the second case
-/// a cluster exists, and the node joins it with its empty disk.
+/// Waits until `dir` has a node's data, or until a cluster serves at `service`. In the second case,
+/// the node joins that cluster with its empty disk.
 pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
     until_signal(async {
         if has_data(dir)? {
@@ -31,7 +31,7 @@ pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
              {service}"
         );
         loop {
-            if is_serving(service).await {
+            if serving::probe(service).await == Serving::Yes {
                 return Ok(format!(
                     "a cluster is running at {service}; this node will join it"
                 ));
@@ -47,18 +47,15 @@ pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
     })
 }
 
-/// Returns the reason why `dir` needs no restore, if there is one. A running node locks its
-/// directory, so the presence of its identity decides.
-pub(super) fn needless(dir: &Path, service: &str) -> Result<Option<String>, Failure> {
-    if dir.join(IDENTITY_FILE).exists() {
-        return Ok(Some(format!("{} already holds data", dir.display())));
+/// Fails if a cluster serves at `service`, because a restore would create a second one.
+pub(super) fn require_no_cluster(service: &str) -> Result<(), Failure> {
+    match until_signal(async { Ok(serving::observe(service).await) })? {
+        Serving::Yes => {
+            Err(format!("a cluster is running at {service}; nothing was restored").into())
+        }
+        // Some proxies close or hold a connection that they cannot forward.
+        Serving::No | Serving::Unknown => Ok(()),
     }
-    let is_serving = until_signal(async { Ok(is_serving(service).await) })?;
-    Ok(is_serving.then(|| format!("a cluster is running at {service}")))
-}
-
-async fn is_serving(service: &str) -> bool {
-    matches!(timeout(STEP, TcpStream::connect(service)).await, Ok(Ok(_)))
 }
 
 /// Waits for SIGINT or SIGTERM.
