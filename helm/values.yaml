@@ -61,7 +61,8 @@ core:
 backup:
   # A CronJob that writes and verifies a backup. It needs api.expose and one location below.
   enabled: false
-  schedule: "0 2 * * *"
+  # Avoid the hours before 04:00: Kubernetes skips a time that daylight saving time omits.
+  schedule: "0 4 * * *"
   # For example Europe/Berlin. Empty: the time zone of the Kubernetes control plane.
   timeZone: ""
   # How many backups of this cluster to keep. Backups of other clusters are never deleted.
@@ -90,7 +91,8 @@ backup:
     # rclone's name for the service, such as Minio or Cloudflare. Empty: AWS, or Other with an endpoint.
     provider: ""
     # An existing Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. All its keys become
-    # variables, so it can also set options such as RCLONE_S3_SERVER_SIDE_ENCRYPTION.
+    # variables, so it can also set RCLONE_S3_SERVER_SIDE_ENCRYPTION if the bucket's policy demands
+    # that header. A bucket's default encryption needs no option.
     secret: ""
     # Or an existing service account with a workload identity.
     serviceAccountName: ""
@@ -275,6 +277,9 @@ ingress:
     nginx.ingress.kubernetes.io/proxy-body-size: 2m
   hosts: []
   path: /socket.io/
+  # Empty: ImplementationSpecific for a path like the default, which some releases of ingress-nginx
+  # reject as a Prefix, and otherwise Prefix.
+  pathType: ""
   # [{hosts: [rooms.example.com], secretName: rooms-certificate}]
   tls: []
 
@@ -443,5 +448,6 @@ updateStrategy:
   # An upgrade is rejected if it would stop a voter while another is down. For a repair, set this to
   # the Helm revision that the error names. It has no effect on later upgrades.
   repairRevision: 0
-# A pod counts as updated when it has been ready for this long.
+# A pod counts as updated when it has been ready for this long. Before Kubernetes 1.34, this applies
+# only to gateways, and the next voter stops as soon as the previous one is ready.
 minReadySeconds: 10

@@ -1,4 +1,4 @@
-# Downloads the backup $NAME from $REMOTE to $FOLDER, unless the node in $DATA has data.
+# Downloads the backup $NAME from $REMOTE to $FOLDER, unless the node in $DATA has data. The restore then checks where that came from.
 set -eu
 if [ -e "$DATA/node.json" ]; then
   echo "the disk has data; no download is needed"

@@ -4,7 +4,7 @@
 {{- define "roomcast.backup" -}}
 {{- $backup := deepCopy (default dict .Values.backup) -}}
 {{- $s3 := merge (default dict $backup.s3) (dict "image" "docker.io/rclone/rclone:1.73.3") -}}
-{{- $defaults := dict "schedule" "0 2 * * *" "keep" 7 "maxAge" "26h" "timeoutSeconds" 3600 -}}
+{{- $defaults := dict "schedule" "0 4 * * *" "keep" 7 "maxAge" "26h" "timeoutSeconds" 3600 -}}
 {{- merge (set (set $backup "s3" $s3) "volume" (default dict $backup.volume)) $defaults | toJson -}}
 {{- end -}}
 
@@ -61,6 +61,8 @@ only as variables. Kubernetes expands $(NAME) in both, and turns $$ into $.
 {{- $_ := merge $env (last .) (dict "RCLONE_S3_ENDPOINT" $s3.endpoint "RCLONE_S3_REGION" $s3.region) -}}
 {{- /* The credentials need no permission to create the bucket. */ -}}
 {{- $_ := merge $env (dict "RCLONE_S3_ENV_AUTH" "true" "RCLONE_S3_NO_CHECK_BUCKET" "true") -}}
+{{- /* In an encrypted bucket, an ETag is not an MD5. The upload is compared byte by byte, and a restore verifies the file. */ -}}
+{{- $_ := merge $env (dict "RCLONE_IGNORE_CHECKSUM" "true" "RCLONE_S3_USE_MULTIPART_ETAG" "false") -}}
 {{- /* An incomplete Secret must be an error, and not select the machine's identity. */ -}}
 {{- if $s3.secret }}{{ $_ := set $env "AWS_EC2_METADATA_DISABLED" "true" }}{{ end -}}
 {{- if $root.Values.tls.outgoingCaConfigMap }}{{ $_ := set $env "SSL_CERT_DIR" "/etc/roomcast/outgoing-ca" }}{{ end -}}

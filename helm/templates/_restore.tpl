@@ -7,7 +7,7 @@ the backup, and roomcast/restore-job names the Job until an upgrade finds that t
 {{- default "data" .Values.persistence.name -}}
 {{- end -}}
 
-{{/* The address that accepts connections only while a cluster serves. */}}
+{{/* The address at which a ready node responds while a cluster serves. */}}
 {{- define "roomcast.serviceAddress" -}}
 {{- printf "%s.%s.svc.%s:%d" (include "roomcast.fullname" .) .Release.Namespace .Values.clusterDomain (int .Values.service.port) -}}
 {{- end -}}

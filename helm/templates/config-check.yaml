@@ -44,6 +44,9 @@ spec:
         {{- /* Also on an install, because a rollback runs the hook of the revision that it deploys. */}}
         - name: ROOMCAST_CHECK_CLUSTER
           value: "true"
+        {{- /* Only the pod can tell whether a cluster serves at that later time, or under Argo CD. */}}
+        - name: ROOMCAST_CHECK_IF_SERVING
+          value: {{ include "roomcast.serviceAddress" . | quote }}
         {{- end }}
         - name: ROOMCAST_LOG
           value: {{ .Values.log | quote }}

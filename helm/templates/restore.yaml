@@ -7,7 +7,7 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   labels: {{- include "roomcast.jobLabels" (list $ "restore") | nindent 4 }}
 spec:
-  # A second pod could find the disk locked by the first, and succeed without a restore.
+  # Retries would only delay the report of a wrong name or a damaged file.
   backoffLimit: 0
   template: {{- include "roomcast.restorePod" $ | nindent 4 }}
 {{- end }}

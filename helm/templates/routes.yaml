@@ -1,5 +1,10 @@
 {{- with .Values.ingress }}
 {{- if .enabled }}
+{{- /*
+Some releases of ingress-nginx reject a dot in a Prefix path. Other controllers may match the other type exactly, which
+suffices if the path ends with the slash that clients send.
+*/}}
+{{- $pathType := default (ternary "ImplementationSpecific" "Prefix" (regexMatch `\..*/$` .path)) .pathType }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
@@ -23,7 +28,7 @@ spec:
       http:
         paths:
           - path: {{ $.Values.ingress.path }}
-            pathType: Prefix
+            pathType: {{ $pathType }}
             backend:
               service:
                 name: {{ include "roomcast.fullname" $ }}

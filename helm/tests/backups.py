@@ -78,6 +78,8 @@ def check_schedule(render: Renderer, binary: str, claim: Claim) -> None:
           [mount["name"] for mount in upload["volumeMounts"]] == ["backups"]
           and "cluster-secret" not in str(upload))
     claim("backup", "reaches only the API port", reachable_ports(docs, job) == {"api"})
+    claim("backup", "runs at a time that exists on every day, in every time zone",
+          int(find(docs, "CronJob")["spec"]["schedule"].split()[1]) >= 4)
     claim("backup", "sets the age for the alert",
           flag(box(find(docs, "StatefulSet"))["args"], "--backup-max-age") == "26h")
 

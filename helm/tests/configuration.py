@@ -124,6 +124,9 @@ def check_live_configuration(render: Renderer, claim: Claim) -> None:
     claim("the nodes' check", "compares a node's memory limit with the cluster's state",
           asks == [True, False] and box(node)["resources"]["limits"] == {"memory": "3Gi"}
           and reachable_ports(docs, node) == {"peer"})
+    service = {"name": "ROOMCAST_CHECK_IF_SERVING", "value": "rel-roomcast.default.svc.cluster.local:3000"}
+    claim("the nodes' check", "needs no report of the state if the Service has no ready node",
+          service in box(node)["env"])
 
     reference = {"secretKeyRef": {"name": "cluster-secret", "key": "secret", "optional": False}}
     claim("the cluster secret", "reaches nodes, gateways and the watcher only by reference",

@@ -182,6 +182,8 @@ def route_problems(docs: list[Doc]) -> list[str]:
             ports = {port["name"] for port in services.get(service["name"], [])}
             if service["port"]["name"] not in ports:
                 problems.append(f"the ingress leads to the missing service {service}")
+            if (path["pathType"] == "Prefix") == ("." in path["path"]):
+                problems.append(f"some controllers reject {path}, or do not match the paths below it")
     deployments = {d["metadata"]["name"] for d in of_kind(docs, "Deployment")}
     for scaler in of_kind(docs, "HorizontalPodAutoscaler"):
         if scaler["spec"]["scaleTargetRef"]["name"] not in deployments:

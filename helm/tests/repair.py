@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 
 from objects import Doc, find, pod
@@ -46,12 +46,15 @@ class Container:
         return subprocess.run([self.binary, *arguments], env=self.env, input=stdin,
                               capture_output=True, timeout=PATIENCE, check=False)
 
+    def serve(self, api: str, client: str) -> AbstractContextManager[Process]:
+        """Runs a node on the directory."""
+        return self.start(["serve", "--api-addr", api, "--client-addr", client, "--groups", "1",
+                           "--mode", "development", "--peer-addr", self.env["ROOMCAST_ADVERTISE_PEER"]])
+
     def backup(self) -> bytes:
-        """Runs a node on the directory until it has given a backup."""
+        """Runs a node until it has given a backup."""
         api = free_address()
-        line = ["serve", "--api-addr", api, "--client-addr", free_address(), "--groups", "1",
-                "--mode", "development", "--peer-addr", self.env["ROOMCAST_ADVERTISE_PEER"]]
-        with self.start(line):
+        with self.serve(api, free_address()):
             deadline = time.monotonic() + PATIENCE
             while time.monotonic() < deadline:
                 done = self.run("backup", "--api", api, "--to", "-")
@@ -84,9 +87,9 @@ def check_repair(restoring: list[Doc], recovering: list[Doc], binary: str,
         again = restore.run("restore", "--from", "-", stdin=backup)
         claim("restore", "keeps a disk with data", b"is not empty" in again.stderr)
 
-        with socket.create_server(("127.0.0.1", 0)) as service:
-            empty = Container(restoring, binary, Path(scratch) / "empty")
-            joins = empty.run(*wait, f"127.0.0.1:{service.getsockname()[1]}")
+        client = free_address()
+        with restore.serve(free_address(), client):
+            joins = Container(restoring, binary, Path(scratch) / "empty").run(*wait, client)
             claim("restore", "lets an empty disk join a cluster", joins.returncode == 0)
 
         recover = Container(recovering, binary, Path(scratch) / "new")

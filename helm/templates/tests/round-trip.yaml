@@ -26,6 +26,9 @@ spec:
       args:
         - --url
         - {{ default $service .Values.test.url | quote }}
+        # A network policy can admit a new pod late.
+        - --wait
+        - 30s
         - --namespace
         - {{ .Values.test.namespace | quote }}
         {{- with .Values.test.room }}

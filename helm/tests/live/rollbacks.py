@@ -37,7 +37,12 @@ def lower_memory(cluster: Cluster) -> None:
     cluster.rejects("config-check-node", "resources.limits.memory=192Mi")
     log = cluster.kubectl("logs", CHECKS, "--tail=-1")
     require("memory" in log, f"the check's log does not mention the memory: {log}")
-    require(cluster.pod_ids() == pods, "the rejected upgrade restarted a pod")
+    # With another secret, the check cannot ask the nodes, although they serve.
+    cluster.kubectl("create", "secret", "generic", "other", f"--from-literal=secret={cluster.secret[::-1]}")
+    cluster.rejects("config-check-node", "secret=other")
+    log = cluster.kubectl("logs", CHECKS, "--tail=-1")
+    require("was not checked" in log, f"the check's log does not say that it could not run: {log}")
+    require(cluster.pod_ids() == pods, "a rejected upgrade restarted a pod")
     cluster.apply("upgrade", "resources.limits.memory=640Mi")
 
 
