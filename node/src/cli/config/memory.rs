@@ -21,12 +21,10 @@ const GROWTH_DIVISOR: u64 = 8;
 /// they know each other's size only with a delay.
 const MARGIN_DIVISOR: u64 = 10;
 
-/// The check could not run.
+/// The reason for each address.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the memory limit was not checked, because no node reported the size of the cluster's \
-     state\n  {}\ncheck the secret, and that this machine or pod may reach the peer ports. To \
-     repair a cluster that is down, omit --cluster, or set configCheck.scope=none in the Helm chart",
+    "no node reported the size of the cluster's state\n  {}",
     Vec::from_iter(.0.iter().map(|reason| printable::line(reason))).join("\n  ")
 )]
 struct Unmeasured(Vec<String>);
@@ -52,7 +50,12 @@ pub(super) async fn check(
     };
     tokio::select! {
         running = retry::within(wait, measure, |_| true) => {
-            Ok(judge(config.role, limit, &running?).map_err(Unusable)?)
+            let running = running.map_err(|reason| format!(
+                "the memory limit was not checked, because {reason}\ncheck the secret, and that \
+                 this machine or pod may reach the peer ports. To repair a cluster that is down, \
+                 omit --cluster, or set configCheck.scope=none in the Helm chart"
+            ))?;
+            Ok(judge(config.role, limit, &running).map_err(Unusable)?)
         }
         Some(service) = idle => Ok(format!(
             "no cluster serves at {service}, so there is no state to compare the memory limit with"
