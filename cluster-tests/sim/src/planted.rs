@@ -13,6 +13,7 @@ pub(crate) const BUGS: &[&str] = &[
     "log-without-fsync",
     "granted-vote-not-stored",
     "snapshot-name-not-synced",
+    "restart-trusts-page-cache",
     "deliver-before-commit",
     "resume-without-fence",
     "replay-starts-late",

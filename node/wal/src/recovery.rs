@@ -8,9 +8,10 @@
 //! from a torn end. Otherwise a damaged file would look like a crash, and acknowledged events would
 //! disappear.
 //!
-//! A node syncs the newest file of an earlier run, even if that file is already sealed. A killed
-//! process leaves its unsynced writes readable, and a later power loss would remove them from the
-//! middle of the log.
+//! The newest segment is synced, dropped from the page cache, and only then read. A killed process
+//! leaves its unsynced writes readable. So does a failed sync, and no later sync writes them. A
+//! power loss would remove such writes from the middle of the log. The other files were synced
+//! before the log referred to them.
 //!
 //! A missing file, a file of another node and contradictory frames indicate an incomplete copy or a
 //! bug, which a repair would hide. The exception is a log that has lost its synced end, which may
@@ -21,6 +22,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use bytes::BytesMut;
+use roomcast_platform::edge::is_planted;
 use roomcast_types::limits::COUNTER_MAX;
 
 use super::RECOVERY_ADVICE;
@@ -102,6 +104,12 @@ pub(super) fn recover(
         }
     }
     let newest = present.iter().rev().find(|id| !id.is_archive()).copied();
+    if let Some(newest) = newest {
+        sync_and_uncache(disk, newest).map_err(|source| SegmentError::Io {
+            file: newest.name(),
+            source,
+        })?;
+    }
     let durable = newest.map_or(0, |id| sync_marker.durable_offset(id));
     let segments = match live_segments(disk, options, newest, durable, &present) {
         // The lost frames may have recorded the deletion.
@@ -144,6 +152,16 @@ pub(super) fn recover(
         catalog: replay.catalog,
         damaged: replay.damaged,
     })
+}
+
+/// Makes later reads of a segment return only durable bytes.
+fn sync_and_uncache(disk: &dyn Disk, id: SegmentId) -> io::Result<()> {
+    let file = disk.open(&id.name())?;
+    file.sync()?;
+    if !is_planted("restart-trusts-page-cache") {
+        file.uncache(0, 0);
+    }
+    Ok(())
 }
 
 /// Whether synced frames are missing at the end of the newest segment, or were at an earlier start.
@@ -319,12 +337,7 @@ impl Replay<'_> {
                 .check(reader.position())
                 .map_err(OpenError::Disk)?;
         }
-        match end {
-            Some(end) => self.seal_newest(&mut reader, &end),
-            // A process that was killed may have written the seal without syncing it.
-            None if is_newest => reader.file().sync().map_err(OpenError::Disk),
-            None => Ok(()),
-        }
+        end.map_or(Ok(()), |end| self.seal_newest(&mut reader, &end))
     }
 
     /// Passes each valid frame of a segment to `take`. Returns how the frames end, if the segment

@@ -171,7 +171,7 @@ impl Consensus {
     ) -> Result<Self, StartError> {
         startup::check(&config, seeds)?;
         let lock = identity::lock(&config.data_dir)?;
-        let stored = Identity::load(&config.data_dir)?;
+        let stored = startup::load_identity(&config).await?;
         match seeds {
             Some(seeds) => seeds.configure(&mut config, stored.as_ref()),
             None => startup::check_owner(&config, stored.as_ref())?,

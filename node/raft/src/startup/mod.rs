@@ -24,7 +24,7 @@ use crate::safety::generation::Generations;
 use crate::settings::raft_config;
 use crate::startup::seeds::Seeds;
 use crate::storage::blocking::blocking;
-use crate::storage::identity::{Identity, create_durably, log_dir};
+use crate::storage::identity::{Identity, create_durably, log_dir, sync_contents};
 use crate::types::PeerNode;
 
 /// Validates the configuration before anything is opened.
@@ -57,6 +57,17 @@ pub(crate) fn check(config: &Config, seeds: Option<&Seeds>) -> Result<(), StartE
         ));
     }
     Ok(())
+}
+
+/// Makes the data directory durable, and reads its identity.
+pub(crate) async fn load_identity(config: &Config) -> Result<Option<Identity>, StartError> {
+    let dir = config.data_dir.clone();
+    let synced = blocking(move || sync_contents(&dir)).await;
+    synced.map_err(|source| StartError::DataDir {
+        dir: config.data_dir.clone(),
+        source,
+    })?;
+    Identity::load(&config.data_dir)
 }
 
 /// Rejects a data directory that belongs to another node.

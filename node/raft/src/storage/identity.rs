@@ -1,10 +1,12 @@
 //! The layout, lock and identity file (`node.json`) of a data directory.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use roomcast_platform::files::{SmallFiles, private, read_json};
+use roomcast_platform::os;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use roomcast_types::limits::GROUPS_MAX;
@@ -231,9 +233,12 @@ pub(crate) fn snapshot_dir(dir: &Path, group: u32) -> PathBuf {
 /// Whether a node has created this entry of its data directory.
 fn is_own(name: &str) -> bool {
     let is_aside = [KEPT_PREFIX, REMOVED_PREFIX].map(|prefix| name.starts_with(prefix));
-    [LOCK_NAME, UNFINISHED, "log", "groups"].contains(&name)
-        || is_aside.contains(&true)
-        || name.contains(".json")
+    is_in_use(name) || [LOCK_NAME, UNFINISHED].contains(&name) || is_aside.contains(&true)
+}
+
+/// Whether a start reads this entry of the data directory.
+fn is_in_use(name: &str) -> bool {
+    ["log", "groups"].contains(&name) || name.contains(".json")
 }
 
 /// Creates the directory if necessary, locks it, and closes it to other users. Dropping the file
@@ -259,6 +264,35 @@ pub(crate) fn lock(dir: &Path) -> Result<File, StartError> {
         Err(TryLockError::WouldBlock) => Err(StartError::Locked(dir.to_owned())),
         Err(TryLockError::Error(source)) => Err(failed(source)),
     }
+}
+
+/// Syncs the files and directories of a data directory, before a start reads and trusts them. A
+/// killed process or an operator's copy can leave them in the page cache only. Blocks.
+pub(crate) fn sync_contents(dir: &Path) -> io::Result<()> {
+    sync_tree(dir, is_in_use)
+}
+
+fn sync_tree(dir: &Path, is_wanted: fn(&str) -> bool) -> io::Result<()> {
+    let entries = fs::read_dir(dir)?.map(|entry| Ok(entry?.path()));
+    let mut paths = entries.collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|it| {
+        it.file_name()
+            .and_then(OsStr::to_str)
+            .is_some_and(is_wanted)
+    });
+    paths.sort();
+    for path in paths {
+        if path.is_dir() {
+            sync_tree(&path, |_| true)?;
+        } else if let Ok(file) = File::open(&path)
+            && let Err(error) = file.sync_all()
+        {
+            // The file's reader then finds the damage, as it does if the file cannot be opened.
+            tracing::warn!(path = %path.display(), %error, "cannot sync a file at start-up");
+            os::uncache(&file, 0, 0);
+        }
+    }
+    File::open(dir)?.sync_all()
 }
 
 /// Moves entries of `dir` into `to`, which is created if necessary. Each move is durable before the

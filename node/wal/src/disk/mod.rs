@@ -49,6 +49,7 @@ pub(crate) trait DiskFile: Send + Sync + Debug {
     fn sync(&self) -> io::Result<()>;
     /// Truncates the file to `len` bytes.
     fn truncate(&self, len: u64) -> io::Result<()>;
-    /// Asks the system to serve the next read of this range from the device.
-    fn uncache(&self, _offset: u64, _len: u64) {}
+    /// Asks the system to serve the next read of this range from the device. A length of 0
+    /// means the rest of the file. Writes that await a sync stay cached.
+    fn uncache(&self, offset: u64, len: u64);
 }

@@ -83,4 +83,10 @@ impl DiskFile for ReadOnlyFile {
     fn truncate(&self, _len: u64) -> io::Result<()> {
         Ok(())
     }
+
+    fn uncache(&self, offset: u64, len: u64) {
+        if let Some(file) = &self.0 {
+            file.uncache(offset, len);
+        }
+    }
 }

@@ -2,6 +2,9 @@
 //!
 //! It can crash at a chosen operation, fill up, stall and be corrupted. After a crash, a seed
 //! decides whether each unsynced write survives completely, partly (by sector) or not at all.
+//!
+//! A failed sync writes some sectors, and marks all as clean. The others stay readable until they
+//! leave the cache, and no later sync writes them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -287,6 +290,19 @@ impl SimulatedDisk {
 }
 
 impl Content {
+    fn sync(&mut self) {
+        for change in self.unsynced.drain(..) {
+            change.apply(&mut self.durable);
+        }
+    }
+
+    /// Changes of the length are metadata, which the file system's journal keeps.
+    fn fail_sync(&mut self, random: &mut StdRng) {
+        self.durable = self.after_crash(random).durable;
+        self.durable.resize(self.now.len(), 0);
+        self.unsynced.clear();
+    }
+
     fn after_crash(&self, random: &mut StdRng) -> Self {
         let mut left = self.durable.clone();
         for change in &self.unsynced {
@@ -427,12 +443,15 @@ impl DiskFile for SimulatedFile {
 
     fn sync(&self) -> io::Result<()> {
         let mut state = self.0.working();
-        if state.operation()? {
-            return Err(crashed());
+        match state.operation() {
+            Ok(false) => state.files[self.1].sync(),
+            _ if state.crashed => return Err(crashed()),
+            failed => {
+                let mut random = StdRng::seed_from_u64(state.operations as u64);
+                state.files[self.1].fail_sync(&mut random);
+                failed?;
+            }
         }
-        let file = &mut state.files[self.1];
-        file.durable = file.now.clone();
-        file.unsynced.clear();
         Ok(())
     }
 
@@ -440,5 +459,13 @@ impl DiskFile for SimulatedFile {
         self.change(Change::Length(
             usize::try_from(len).map_err(io::Error::other)?,
         ))
+    }
+
+    fn uncache(&self, _offset: u64, _len: u64) {
+        let file = &mut self.0.0.lock().files[self.1];
+        file.now.clone_from(&file.durable);
+        for change in &file.unsynced {
+            change.apply(&mut file.now);
+        }
     }
 }

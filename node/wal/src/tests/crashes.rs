@@ -72,6 +72,29 @@ fn a_log_survives_a_kill_during_recovery_and_a_later_power_loss() {
 }
 
 #[test]
+fn a_restart_after_a_failed_sync_replays_only_what_is_on_the_disk() {
+    let script = script();
+    let whole = SimulatedDisk::default();
+    run(&whole, &script);
+    for at in 0..whole.operations() {
+        let (disk, context) = (SimulatedDisk::default(), format!("failed at {at}"));
+        disk.fail_at(at);
+        let (allowed, _) = run(&disk, &script);
+        disk.fail_at(usize::MAX);
+        // The machine has kept running, and so has its page cache.
+        let wal = open(&disk).unwrap_or_else(|error| panic!("{context}: {error}"));
+        let replayed = &allowed[assert_one_of(&wal, &allowed, &context)];
+        let step = Step::Append(0, 20, 3);
+        step.run(&wal).unwrap();
+        wal.close();
+        let wal = open(&disk.reboot(0)).unwrap_or_else(|error| panic!("{context}: {error}"));
+        assert_one_of(&wal, &[step.expect(replayed).pop().unwrap()], &context);
+        assert!(!wal.has_loss(), "{context}");
+        assert!(wal.damaged_files().is_empty(), "{context}");
+    }
+}
+
+#[test]
 fn a_log_survives_several_starts_in_a_row_that_crash() {
     for script in [script(), Vec::new()] {
         let whole = SimulatedDisk::default();
