@@ -118,7 +118,7 @@ pub(crate) fn membership_from_wire(membership: pb::Membership) -> Result<RaftMem
 pub(crate) fn entry_to_wire(entry: &LogEntry) -> pb::Entry {
     let payload = match &entry.content {
         Content::Blank => None,
-        Content::Queued => unreachable!("only the state machine receives queued commands"),
+        Content::Unread => unreachable!("an unread entry is neither sent nor stored"),
         Content::Command(command) => Some(pb::entry::Payload::Command(command.clone())),
         Content::Membership(membership) => Some(pb::entry::Payload::Membership(
             membership_to_wire(membership),

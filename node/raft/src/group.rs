@@ -128,7 +128,6 @@ impl RaftGroup {
             transfers: transfers.clone(),
             generations: generations.clone(),
             lagging_disks: Arc::default(),
-            unreadable: log.unreadable.clone(),
         };
         let lagging_disks = network.lagging_disks.clone();
         let raft_config = raft_config(&config.timings)?;

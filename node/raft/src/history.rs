@@ -361,6 +361,6 @@ impl Consensus {
 fn command(entry: LogEntry) -> Option<(u64, Bytes)> {
     match entry.content {
         Content::Command(command) => Some((entry.log_id.index, command)),
-        Content::Blank | Content::Membership(_) | Content::Queued => None,
+        Content::Blank | Content::Membership(_) | Content::Unread => None,
     }
 }

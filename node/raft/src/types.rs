@@ -132,8 +132,9 @@ pub(crate) enum Content {
     Blank,
     /// An encoded command.
     Command(Bytes),
-    /// A command that is queued for the state machine, which reads it from the log.
-    Queued,
+    /// The content is only in the log. The state machine reads it there. For a follower's stream,
+    /// the entry is damaged.
+    Unread,
     /// A membership, shared because entries are cloned often.
     Membership(Arc<RaftMembership>),
 }
@@ -143,7 +144,7 @@ impl Content {
     pub(crate) fn command_bytes(&self) -> usize {
         match self {
             Self::Command(command) => command.len(),
-            Self::Blank | Self::Queued | Self::Membership(_) => 0,
+            Self::Blank | Self::Unread | Self::Membership(_) => 0,
         }
     }
 }
@@ -152,7 +153,7 @@ impl fmt::Debug for Content {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Blank => f.write_str("blank"),
-            Self::Queued => f.write_str("queued command"),
+            Self::Unread => f.write_str("unread entry"),
             Self::Command(command) => write!(f, "command of {} bytes", command.len()),
             Self::Membership(membership) => write!(f, "{membership}"),
         }
@@ -205,7 +206,7 @@ impl RaftEntry for LogEntry {
     fn get_membership(&self) -> Option<RaftMembership> {
         match &self.content {
             Content::Membership(membership) => Some(membership.as_ref().clone()),
-            Content::Blank | Content::Command(_) | Content::Queued => None,
+            Content::Blank | Content::Command(_) | Content::Unread => None,
         }
     }
 }

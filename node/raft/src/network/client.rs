@@ -39,9 +39,8 @@ use crate::settings::APPEND_TIMEOUT;
 use crate::storage::outgoing::OutgoingSnapshots;
 use crate::storage::snapshot::SnapshotFile;
 use crate::storage::state_machine::MachineSnapshot;
-use crate::storage::unreadable::Unreadable;
 use crate::transfer::Outgoing;
-use crate::types::{PeerNode, RpcError, TypeConfig, Vote};
+use crate::types::{Content, PeerNode, RpcError, TypeConfig, Vote};
 
 /// Creates the clients of one group.
 pub(crate) struct Network {
@@ -53,7 +52,6 @@ pub(crate) struct Network {
     /// The disk generations, which are sent with every vote request.
     pub(crate) generations: Arc<Generations>,
     pub(crate) lagging_disks: Arc<LaggingDisks>,
-    pub(crate) unreadable: Unreadable,
 }
 
 /// One group's client for one peer.
@@ -68,7 +66,6 @@ pub(crate) struct GroupClient {
     vote_timeout: Duration,
     transfers: Arc<OutgoingSnapshots>,
     generations: Arc<Generations>,
-    unreadable: Unreadable,
 }
 
 /// openraft keeps a snapshot's client across retries, and drops it to cancel the transfer.
@@ -93,7 +90,6 @@ impl Network {
             vote_timeout: self.vote_timeout,
             transfers: self.transfers.clone(),
             generations: self.generations.clone(),
-            unreadable: self.unreadable.clone(),
         }
     }
 }
@@ -246,11 +242,10 @@ impl GroupClient {
         let (header, group) = (self.peers.header(self.target), self.group);
         // openraft purges nothing that an open stream needs. A stream that cannot pass a damaged
         // entry therefore fails, and the follower receives a snapshot after the purge.
-        let (unreadable, blocked) = (self.unreadable.clone(), Arc::new(AtomicBool::new(false)));
+        let blocked = Arc::new(AtomicBool::new(false));
         let at_input = blocked.clone();
         let input = tokio_stream::StreamExt::take_while(input, move |request| {
-            let next = request.prev_log_id.map_or(0, |id| id.index + 1);
-            let is_blocked = request.entries.is_empty() && unreadable.contains(next);
+            let is_blocked = (request.entries.iter()).any(|it| it.content == Content::Unread);
             at_input.store(is_blocked, Ordering::Relaxed);
             !is_blocked
         });

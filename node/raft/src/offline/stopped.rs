@@ -211,7 +211,7 @@ impl StoppedNode {
         })?;
         Ok(entry.and_then(|entry| match entry.content {
             Content::Command(command) => Some(command),
-            Content::Blank | Content::Membership(_) | Content::Queued => None,
+            Content::Blank | Content::Membership(_) | Content::Unread => None,
         }))
     }
 }

@@ -316,7 +316,7 @@ fn bounds<RB: RangeBounds<u64>>(range: &RB) -> (u64, u64) {
 
 fn without_command(mut entry: LogEntry) -> LogEntry {
     if let Content::Command(_) = entry.content {
-        entry.content = Content::Queued;
+        entry.content = Content::Unread;
     }
     entry
 }
@@ -349,7 +349,7 @@ fn to_entry(record: Record) -> io::Result<LogEntry> {
 pub(crate) fn to_record(entry: LogEntry) -> Record {
     let (kind, payload) = match entry.content {
         Content::Blank => (KIND_BLANK, Bytes::new()),
-        Content::Queued => unreachable!("only the state machine receives queued commands"),
+        Content::Unread => unreachable!("an unread entry is neither sent nor stored"),
         Content::Command(command) => (KIND_COMMAND, command),
         Content::Membership(membership) => (
             KIND_MEMBERSHIP,
@@ -427,8 +427,17 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
     /// Reads one page for a follower. Only this keeps an append below the maximum size of a peer
     /// message.
+    ///
+    /// A damaged first entry is returned without its content, and ends the follower's stream.
+    /// openraft forbids an empty page, stops at an error, and purges nothing while a read waits.
     async fn limited_get_log_entries(&mut self, from: u64, to: u64) -> io::Result<Vec<LogEntry>> {
-        let page = self.read_page(from, to).await?;
+        let mut page = self.read_page(from, to).await?;
+        if page.is_empty() && from < to && self.holds(from) {
+            page.extend(self.log.term(from).map(|term| LogEntry {
+                log_id: log_id(term, from),
+                content: Content::Unread,
+            }));
+        }
         // A sole voter that lost this entry in a crash would learn of it from its peers. It would
         // then take its disk for an old copy, and start a new epoch.
         let ends_sole_voter = |entry: &LogEntry| match &entry.content {

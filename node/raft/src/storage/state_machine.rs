@@ -156,7 +156,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         while let Some((mut entry, responder)) = entries.try_next().await? {
             // The page continues with this entry, unless it is used up.
             let mut stored = page.next();
-            if entry.content == Content::Queued {
+            if entry.content == Content::Unread {
                 let index = entry.log_id.index;
                 if stored.is_none() {
                     let end = index + 1 + entries.size_hint().0 as u64;

@@ -82,6 +82,25 @@ async fn pages_end_at_their_byte_budget_and_never_before_one_entry() {
     assert_eq!(pages, [2, 1, 1]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_page_for_a_follower_is_not_empty_if_its_first_entry_is_damaged() {
+    let dir = tempfile::tempdir().unwrap();
+    let wal = open(dir.path());
+    wal.set_cache_bytes(0);
+    let mut store = LogStore::new(wal.group(0), Arc::default());
+    for index in 0..3 {
+        let content = Content::Command(format!("<command {index}>").into());
+        let log_id = log_id(4, index);
+        let appended = store.append([LogEntry { log_id, content }], IOFlushed::noop());
+        appended.await.unwrap();
+        wal.sync().unwrap();
+    }
+    super::repair::damage_in(dir.path(), 0);
+    let page = store.limited_get_log_entries(0, 3).await.unwrap();
+    assert!(page.len() == 1 && page[0].content == Content::Unread);
+    assert_eq!(page[0].log_id, log_id(4, 0));
+}
+
 #[tokio::test]
 async fn a_sole_voter_stores_its_first_joint_membership_before_it_sends_it() {
     let dir = tempfile::tempdir().unwrap();

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use super::{Cluster, until};
 use crate::offline::StoppedNode;
@@ -10,8 +11,12 @@ const SNAPSHOTS: &str = "groups/0/snapshots";
 
 /// Flips a bit of a command in one of a node's directories.
 pub(super) fn damage(cluster: &Cluster, slot: usize, dir: &str, number: usize) {
+    damage_in(&cluster.specs[slot].dir.join(dir), number);
+}
+
+pub(super) fn damage_in(dir: &Path, number: usize) {
     let text = format!("<command {number}>");
-    for file in fs::read_dir(cluster.specs[slot].dir.join(dir)).unwrap() {
+    for file in fs::read_dir(dir).unwrap() {
         let path = file.unwrap().path();
         let bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes
@@ -22,7 +27,7 @@ pub(super) fn damage(cluster: &Cluster, slot: usize, dir: &str, number: usize) {
             return file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
         }
     }
-    panic!("{text} is not in {dir}");
+    panic!("{text} is not in {}", dir.display());
 }
 
 /// Writes ten commands. Only the last ones fit in the cache.
