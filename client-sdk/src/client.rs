@@ -62,6 +62,7 @@ impl ClientBuilder {
     }
 
     /// Creates the client, without connecting yet. This must be called inside a tokio runtime.
+    /// The client closes when that runtime shuts down.
     ///
     /// # Errors
     /// [`ClientError::NoEndpoint`], [`ClientError::Endpoint`].

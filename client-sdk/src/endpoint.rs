@@ -74,7 +74,10 @@ impl FromStr for Endpoint {
             endpoint: text.to_owned(),
             reason,
         };
-        let uri: http::Uri = text.parse().map_err(|_| refuse("is not a valid URL"))?;
+        let uri: http::Uri = text
+            .trim()
+            .parse()
+            .map_err(|_| refuse("is not a valid URL"))?;
         let is_secure = match uri.scheme_str() {
             Some("ws" | "http") => false,
             Some("wss" | "https") => true,
@@ -90,7 +93,20 @@ impl FromStr for Endpoint {
             ));
         }
         let host = uri.host().ok_or_else(|| refuse("has no host"))?;
-        let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
+        // The library reports an invalid port as an absent one.
+        let port = match uri.port_u16() {
+            Some(port) => port,
+            None if !uri
+                .authority()
+                .is_some_and(|it| it.as_str().ends_with(host)) =>
+            {
+                return Err(refuse(
+                    "has an invalid port; expected: a number up to 65535",
+                ));
+            }
+            None if is_secure => 443,
+            None => 80,
+        };
         let path = match uri.path() {
             "" | "/" => DEFAULT_PATH.to_owned(),
             path if path.ends_with('/') => path.to_owned(),
@@ -212,6 +228,8 @@ mod tests {
             ("a:1", "does not begin"),
             ("ws://a/?x=1", "query"),
             ("ws://a b", "not a valid URL"),
+            ("ws://a:300000", "invalid port"),
+            ("ws://a:PORT", "invalid port"),
         ] {
             let error = text.parse::<Endpoint>().unwrap_err().to_string();
             assert!(error.contains(reason), "{text}: {error}");
@@ -220,7 +238,7 @@ mod tests {
 
     #[test]
     fn query_is_escaped() {
-        let endpoint: Endpoint = "ws://a:1".parse().unwrap();
+        let endpoint: Endpoint = " ws://a:1\n".parse().unwrap();
         let query = [("re covery".to_owned(), "0&1".to_owned())];
         assert_eq!(
             endpoint.websocket_url(None, &query),

@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::error::{AckError, EmitError};
 use crate::event::Args;
@@ -30,10 +31,17 @@ pub(crate) struct Outgoing {
 pub(crate) enum OutgoingKind {
     /// An emit, which waits for the next connection.
     Emit,
-    /// An emit that expects an acknowledgement with this id. It also waits.
-    Request(u64),
+    /// An emit that expects an acknowledgement with this id. It waits until its deadline, which the
+    /// queue enforces, because the caller may be gone.
+    Request { id: u64, deadline: Instant },
     /// An acknowledgement of a server event. It is dropped, being useless on another connection.
     Ack,
+}
+
+impl OutgoingKind {
+    fn is_expired(self) -> bool {
+        matches!(self, Self::Request { deadline, .. } if deadline <= Instant::now())
+    }
 }
 
 impl Outgoing {
@@ -67,8 +75,10 @@ impl SendQueue {
     /// Appends a packet unless the queue is full.
     pub(crate) fn push(&mut self, packet: Outgoing) -> Result<(), EmitError> {
         let bytes = packet.byte_count();
-        let fits = self.packets.is_empty() || self.bytes + bytes <= self.bytes_max;
-        if !fits || self.packets.len() >= self.count_max {
+        if !self.has_room(bytes) {
+            self.retain(|kind| !kind.is_expired());
+        }
+        if !self.has_room(bytes) {
             return Err(EmitError::BufferFull {
                 count: self.packets.len(),
                 bytes: self.bytes,
@@ -79,15 +89,24 @@ impl SendQueue {
         Ok(())
     }
 
+    fn has_room(&self, bytes: usize) -> bool {
+        let fits = self.packets.is_empty() || self.bytes + bytes <= self.bytes_max;
+        fits && self.packets.len() < self.count_max
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.packets.is_empty()
     }
 
-    /// Takes the oldest packet to hand it to the transport.
+    /// Takes the oldest packet that has not expired, to hand it to the transport.
     pub(crate) fn pop(&mut self) -> Option<Outgoing> {
-        let packet = self.packets.pop_front()?;
-        self.bytes -= packet.byte_count();
-        Some(packet)
+        loop {
+            let packet = self.packets.pop_front()?;
+            self.bytes -= packet.byte_count();
+            if !packet.kind.is_expired() {
+                return Some(packet);
+            }
+        }
     }
 
     /// Undoes [`Self::pop`], even if the queue is full.
@@ -96,11 +115,9 @@ impl SendQueue {
         self.packets.push_front(packet);
     }
 
-    /// Removes the emit with this ack `id`. Returns false if it was already sent.
-    pub(crate) fn cancel_unsent(&mut self, id: u64) -> bool {
-        let count = self.packets.len();
-        self.retain(|kind| kind != OutgoingKind::Request(id));
-        self.packets.len() < count
+    /// Removes the emit with this ack id, if it is still queued.
+    pub(crate) fn cancel(&mut self, cancelled: u64) {
+        self.retain(|kind| !matches!(kind, OutgoingKind::Request { id, .. } if id == cancelled));
     }
 
     /// Drops queued acknowledgements, which belong to the lost connection.
@@ -171,6 +188,13 @@ impl PendingAcks {
         }
     }
 
+    /// Whether the emit is awaited, and was never handed to a transport.
+    pub(crate) fn is_unsent(&self, id: u64) -> bool {
+        self.pending
+            .get(&id)
+            .is_some_and(|pending| !pending.is_sent)
+    }
+
     /// Whether the emit may be sent only in one session.
     pub(crate) fn is_bound(&self, id: u64) -> bool {
         self.pending
@@ -179,13 +203,19 @@ impl PendingAcks {
     }
 
     /// Fails the emits for a session other than `current`, and removes them from `queue`.
-    pub(crate) fn fail_other_sessions(&mut self, current: SessionNumber, queue: &mut SendQueue) {
-        let is_stale =
-            |_: &u64, pending: &mut Pending| pending.session.is_some_and(|of| of != current);
+    pub(crate) fn fail_other_sessions(
+        &mut self,
+        current: Option<SessionNumber>,
+        queue: &mut SendQueue,
+    ) {
+        let is_stale = |_: &u64, pending: &mut Pending| {
+            pending.session.is_some() && pending.session != current
+        };
         for (id, pending) in self.pending.extract_if(is_stale) {
-            let error = match queue.cancel_unsent(id) {
-                true => AckError::Closed,
-                false => AckError::UnknownOutcome,
+            queue.cancel(id);
+            let error = match pending.is_sent {
+                true => AckError::UnknownOutcome,
+                false => AckError::Closed,
             };
             drop(pending.reply.send(Err(error)));
         }
@@ -259,11 +289,15 @@ mod tests {
     #[test]
     fn only_an_unsent_emit_can_be_cancelled() {
         let mut queue = SendQueue::new(9, 100);
-        queue.push(packet(OutgoingKind::Request(1), 10)).unwrap();
-        queue.push(packet(OutgoingKind::Request(2), 10)).unwrap();
+        let deadline = Instant::now() + std::time::Duration::from_secs(3600);
+        for id in [1, 2] {
+            let kind = OutgoingKind::Request { id, deadline };
+            queue.push(packet(kind, 10)).unwrap();
+        }
         queue.pop().unwrap();
-        assert!(!queue.cancel_unsent(1));
-        assert!(queue.cancel_unsent(2));
+        queue.cancel(1);
+        assert_eq!((queue.packets.len(), queue.bytes), (1, 10));
+        queue.cancel(2);
         assert_eq!((queue.packets.len(), queue.bytes), (0, 0));
     }
 

@@ -23,6 +23,13 @@ use crate::state::{Connected, ConnectionState};
 /// How long the server may take to verify a token. It may have to fetch the issuer's keys.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Longer timeouts, such as `Duration::MAX`, would overflow an [`Instant`].
+const TIMEOUT_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
+
+pub(crate) fn deadline_after(timeout: Duration) -> Instant {
+    Instant::now() + timeout.min(TIMEOUT_MAX)
+}
+
 /// The sending side of a namespace. Clones are the same socket.
 #[derive(Debug, Clone)]
 pub struct Socket {
@@ -125,13 +132,14 @@ impl Socket {
         args: Args,
         timeout: Duration,
     ) -> Result<AckPending, EmitError> {
-        let (id, answer) = self.core.request(session, name, args)?;
+        let deadline = deadline_after(timeout);
+        let (id, answer) = self.core.request(session, name, args, deadline)?;
         Ok(AckPending {
             core: self.core.clone(),
             id,
             answer,
             timeout,
-            deadline: Instant::now() + timeout,
+            deadline,
         })
     }
 
@@ -259,7 +267,8 @@ impl Drop for Inbox {
     }
 }
 
-/// A pending acknowledgement. Dropping it does not cancel the emit.
+/// A pending acknowledgement. Dropping it does not cancel the emit, but an emit is never sent after
+/// its timeout.
 #[derive(Debug)]
 pub struct AckPending {
     core: Arc<SocketCore>,

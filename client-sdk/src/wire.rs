@@ -32,7 +32,7 @@ pub(crate) fn event(
     }
     let (json, attachments) = args.prepend(name).encode();
     let id = match kind {
-        OutgoingKind::Request(id) => Some(id),
+        OutgoingKind::Request { id, .. } => Some(id),
         OutgoingKind::Emit | OutgoingKind::Ack => None,
     };
     Ok(Outgoing {
@@ -137,7 +137,8 @@ mod tests {
     #[test]
     fn events_and_acks_are_encoded_as_by_the_official_client() {
         let args = Args::new().json("a").binary(&b"x"[..]);
-        let request = OutgoingKind::Request(7);
+        let deadline = tokio::time::Instant::now();
+        let request = OutgoingKind::Request { id: 7, deadline };
         let event = event(&Namespace::new("/n").unwrap(), "e", args, request).unwrap();
         assert_eq!(
             text(&event),

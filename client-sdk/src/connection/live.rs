@@ -74,7 +74,7 @@ impl OpenTransport {
         let has_backlog = self.write_half.has_backlog();
         let is_inbox_full = sockets.iter().any(|core| core.is_inbox_full());
         let may_read = !has_backlog && !is_inbox_full;
-        // While reading is paused, a ping may be waiting unread, so the timeout does not apply.
+        // While the inbox is full, a ping may be waiting unread, so the timeout does not apply.
         let deadline = self.heartbeat.deadline();
         let write = async {
             match self.write_half.flush(sockets).await {
@@ -90,7 +90,7 @@ impl OpenTransport {
                 Some(Err(error)) => Incoming::Failed(error),
                 None => Incoming::Failed(TransportError::end()),
             },
-            () = tokio::time::sleep_until(deadline), if may_read => Incoming::PingTimeout,
+            () = tokio::time::sleep_until(deadline), if !is_inbox_full => Incoming::PingTimeout,
         }
     }
 

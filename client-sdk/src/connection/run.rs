@@ -147,12 +147,10 @@ impl Connection {
                 }
             }
         };
-        for socket in self.sockets() {
-            if matches!(shutdown, Shutdown::Closed(_)) {
-                socket.leave();
-            }
-            socket.end();
+        if matches!(shutdown, Shutdown::Closed(_)) {
+            self.sockets().iter().for_each(|socket| socket.leave());
         }
+        drop(self);
         if let Shutdown::Closed(done) | Shutdown::Suspended(done) = shutdown {
             // The caller may have stopped waiting.
             done.send(()).ok();
@@ -230,17 +228,25 @@ impl Connection {
         }
     }
 
-    /// Waits for the backoff, and then for the `Retry-After` of the endpoint that it returns.
+    /// Waits for the backoff, and then for the `Retry-After` of the endpoint that it returns. A
+    /// pause beyond the longest backoff passes the turn to the next endpoint.
     async fn wait_for_endpoint(&mut self) -> Result<Endpoint, Shutdown> {
         if self.is_delayed {
             let delay = self.backoff.next_delay(rand::random());
             self.pause(delay).await?;
         }
-        let endpoint = self.endpoints.next_endpoint(rand::random());
-        if let Some((since, delay)) = self.retry_after.remove(endpoint.authority()) {
-            self.pause(delay.saturating_sub(since.elapsed())).await?;
+        loop {
+            let endpoint = self.endpoints.next_endpoint(rand::random());
+            let Some(&(since, delay)) = self.retry_after.get(endpoint.authority()) else {
+                return Ok(endpoint);
+            };
+            let left = delay.saturating_sub(since.elapsed());
+            self.pause(left.min(self.options.backoff.max)).await?;
+            if since.elapsed() >= delay {
+                self.retry_after.remove(endpoint.authority());
+                return Ok(endpoint);
+            }
         }
-        Ok(endpoint)
     }
 
     async fn pause(&mut self, delay: Duration) -> Result<(), Shutdown> {
@@ -313,6 +319,15 @@ impl Connection {
         for socket in sockets {
             socket.on_transport_lost(&DisconnectReason::ClientDisconnect);
         }
+    }
+}
+
+/// Also runs if the task's runtime shuts down, so that callers in other runtimes do not wait.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.commands.close();
+        self.shared.negotiated.set_transport(None);
+        self.sockets().iter().for_each(|socket| socket.end());
     }
 }
 

@@ -25,3 +25,4 @@ pub use presence::Presence;
 pub use response::{History, Joined, LoggedEvent, Member, Members, Published};
 pub(crate) use retry::RETRY_BACKOFF;
 pub use roster::PresenceMember;
+pub(crate) use status::Statuses;

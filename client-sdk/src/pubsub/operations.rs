@@ -37,7 +37,7 @@ impl Socket {
 }
 
 impl Pubsub {
-    /// Sets the timeout for each operation. The default is 10 s.
+    /// Sets the timeout for each operation that makes one attempt. The default is 10 s.
     #[must_use]
     pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -50,6 +50,12 @@ impl Pubsub {
     pub fn with_retry_timeout(mut self, timeout: Duration) -> Self {
         self.retry_timeout = timeout;
         self
+    }
+
+    /// For a request that is repeated until it succeeds. A repetition on the same connection
+    /// queues after the first attempt, so a short timeout would only lengthen a backlog.
+    pub(crate) fn patient(self) -> Self {
+        self.with_timeout(RETRY_TIMEOUT)
     }
 
     /// Joins a room and returns the offset of the join. The socket receives all of the room's
@@ -171,15 +177,16 @@ impl Pubsub {
         Response::read(self.send(None, event, args).await?)
     }
 
-    /// Returns the acknowledgement. With `session`, the request is sent only in that session.
-    pub(super) async fn send(
+    /// Queues a request at once, and returns the wait for its acknowledgement. With `session`, the
+    /// request is sent only in that session.
+    pub(super) fn send(
         &self,
         session: Option<SessionNumber>,
         event: &str,
         args: Args,
-    ) -> Result<Args, PubsubError> {
+    ) -> impl Future<Output = Result<Args, PubsubError>> + use<> {
         let pending = self.socket.request_in(session, event, args, self.timeout);
-        Ok(pending.map_err(AckError::from)?.wait().await?)
+        async { Ok(pending.map_err(AckError::from)?.wait().await?) }
     }
 }
 

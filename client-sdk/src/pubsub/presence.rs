@@ -77,6 +77,7 @@ impl Pubsub {
             retry_after: None,
         };
         tracker.subscribe().await?;
+        tracker.pubsub = tracker.pubsub.patient();
         let members = tracker.roster.members();
         let (output, latest) = watch::channel(Latest {
             members,

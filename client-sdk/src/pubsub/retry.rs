@@ -1,14 +1,17 @@
 //! Retries a publish under one idempotency key, across reconnects.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use futures_util::FutureExt;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::backoff::{Backoff, BackoffOptions};
 use crate::event::Args;
 use crate::pubsub::response::Response;
 use crate::pubsub::{ErrorCode, Publish, Published, Pubsub, PubsubError};
 use crate::resume::SessionNumber;
+use crate::socket::deadline_after;
 
 /// The delays between the attempts of a request.
 pub(crate) const RETRY_BACKOFF: BackoffOptions = BackoffOptions {
@@ -19,14 +22,6 @@ pub(crate) const RETRY_BACKOFF: BackoffOptions = BackoffOptions {
 
 /// A publish that takes longer logs a warning. An election or a reconnect takes less time.
 const LONG_WAIT: Duration = Duration::from_secs(5);
-
-/// What the failed attempts of a publish have shown.
-#[derive(Default)]
-struct Attempts {
-    /// The session in which an attempt may have been applied.
-    uncertain_in: Option<SessionNumber>,
-    last_error: Option<PubsubError>,
-}
 
 impl Pubsub {
     /// Publishes an event exactly once. After a lost connection or a temporary error, the client
@@ -47,71 +42,81 @@ impl Pubsub {
         args: impl Into<Args>,
     ) -> Result<Published, PubsubError> {
         let request = target.into().keyed()?.request(event, args.into());
-        let mut attempts = Attempts::default();
-        let mut error = match timeout(self.retry_timeout, self.retry(&request, &mut attempts)).await
-        {
-            Ok(Ok(published)) => return Ok(published),
-            Ok(Err(error)) => error,
-            Err(_elapsed) => attempts.last_error.unwrap_or_else(|| {
-                let message = format!("not acknowledged within {:?}", self.retry_timeout);
-                PubsubError::new(ErrorCode::Unavailable, message)
-            }),
-        };
-        if attempts.uncertain_in.is_some() {
+        let mut uncertain_in = None;
+        let mut outcome = self.retry(&request, &mut uncertain_in).await;
+        if let (Err(error), Some(_)) = (&mut outcome, uncertain_in) {
             error.code = ErrorCode::UnknownOutcome;
         }
-        Err(error)
+        outcome
     }
 
+    /// Sets `uncertain_in` to the session in which an attempt may have been applied.
     async fn retry(
         &self,
         request: &Args,
-        attempts: &mut Attempts,
+        uncertain_in: &mut Option<SessionNumber>,
     ) -> Result<Published, PubsubError> {
         let mut backoff = Backoff::new(RETRY_BACKOFF);
         let login = self.socket.core().login();
         let long_at = Instant::now() + LONG_WAIT;
+        let deadline = deadline_after(self.retry_timeout);
+        let message = format!("not sent within {:?}", self.retry_timeout);
+        let mut error = PubsubError::new(ErrorCode::Unavailable, message);
         loop {
-            let session = match timeout_at(long_at, self.connected_session()).await {
-                Ok(session) => session?,
-                Err(_elapsed) => {
-                    self.log_wait("the socket is not connected");
-                    self.connected_session().await?
-                }
-            };
+            let connecting = timeout_at(deadline, self.connected_session());
+            let connecting = self.log_after(long_at, "the socket is not connected", connecting);
+            let Ok(session) = connecting.await else { break };
+            let session = session?;
             if !self.socket.core().is_user_of(login) {
                 let message = "the socket's user changed before the publish was acknowledged";
                 return Err(PubsubError::new(ErrorCode::Unavailable, message));
             }
-            let before = attempts.uncertain_in.replace(session);
+            let before = uncertain_in.replace(session);
             // The keys of a client without an identity are scoped to its session.
             if before.is_some_and(|before| before != session) {
                 let message = "the session was lost before the publish was acknowledged";
                 return Err(PubsubError::new(ErrorCode::UnknownOutcome, message));
             }
-            let (response, retry_after) = self
-                .attempt(Some(session), "publish", request.clone())
-                .await;
-            let error = match response {
+            // An attempt gets all of the time. A repetition on the same connection would queue
+            // after it, and a backlog of repetitions would never drain.
+            let pubsub = self.clone().with_timeout(deadline - Instant::now());
+            let attempt = pubsub.attempt(Some(session), "publish", request.clone());
+            let cause = "the server has not acknowledged it yet";
+            let sent_at = Instant::now();
+            let (response, retry_after) = self.log_after(sent_at + LONG_WAIT, cause, attempt).await;
+            error = match response {
                 Ok(response) => return Ok(response.published()),
                 Err(error) => error,
             };
+            let retry_at = deadline_after(backoff.delay_after(retry_after, rand::random()));
+            let mut reserve = Duration::ZERO;
             if !matches!(
                 error.code.as_str(),
                 "unknown_outcome" | "timeout" | "internal"
             ) {
-                attempts.uncertain_in = before;
+                *uncertain_in = before;
+                // An attempt without time for its response would make a certain failure unknown.
+                reserve = (2 * sent_at.elapsed()).min(self.retry_timeout / 4);
             }
-            if !error.is_temporary() {
-                return Err(error);
+            if !error.is_temporary() || deadline.duration_since(retry_at) <= reserve {
+                break;
             }
-            let delay = backoff.delay_after(retry_after, rand::random());
-            if Instant::now() + delay >= long_at {
+            if retry_at >= long_at {
                 self.log_wait(&error.to_string());
             }
-            attempts.last_error = Some(error);
-            sleep(delay).await;
+            sleep_until(retry_at).await;
         }
+        Err(error)
+    }
+
+    /// Waits for `future`, and logs `cause` if that lasts beyond `long_at`.
+    async fn log_after<F: Future>(&self, long_at: Instant, cause: &str, future: F) -> F::Output {
+        let mut future = pin!(future);
+        if let Ok(output) = timeout_at(long_at, &mut future).await {
+            return output;
+        }
+        self.log_wait(cause);
+        future.await
     }
 
     /// Logs at most one warning per socket and [`LONG_WAIT`], however many publishes wait.
@@ -126,16 +131,17 @@ impl Pubsub {
         tracing::warn!(namespace, cause, "a publish is delayed, and is retried");
     }
 
-    /// Sends a request once. Also returns the server's retry time, which a [`PubsubError`] lacks.
-    pub(super) async fn attempt(
+    /// Like [`Pubsub::send`]. Also returns the server's retry time, which a [`PubsubError`] lacks.
+    pub(super) fn attempt(
         &self,
         session: Option<SessionNumber>,
         event: &str,
         args: Args,
-    ) -> (Result<Response, PubsubError>, Option<Duration>) {
-        let response = self.send(session, event, args).await;
-        let time = response.as_ref().ok().and_then(retry_after);
-        (response.and_then(Response::read), time)
+    ) -> impl Future<Output = (Result<Response, PubsubError>, Option<Duration>)> + use<> {
+        self.send(session, event, args).map(|response| {
+            let time = response.as_ref().ok().and_then(retry_after);
+            (response.and_then(Response::read), time)
+        })
     }
 
     /// Waits until the socket is connected. Fails if it has stopped trying.

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 use roomcast_proto::socketio::Namespace;
 use serde_json::{Map, Value};
 use tokio::sync::{broadcast, oneshot, watch};
+use tokio::time::Instant;
 
 use crate::error::EmitError;
 use crate::event::{Args, Notice, ResumeToken, SendAck};
@@ -166,9 +167,11 @@ impl SocketCore {
         session: Option<SessionNumber>,
         name: &str,
         args: Args,
+        deadline: Instant,
     ) -> Result<(u64, oneshot::Receiver<AckResult>), EmitError> {
         let (id, answer) = self.lock().acks.register(session);
-        let queued = wire::event(&self.namespace, name, args, OutgoingKind::Request(id))
+        let kind = OutgoingKind::Request { id, deadline };
+        let queued = wire::event(&self.namespace, name, args, kind)
             .and_then(|event| self.queue(event, session));
         if let Err(error) = queued {
             self.forget(id);
@@ -195,14 +198,16 @@ impl SocketCore {
         let mut state = self.lock();
         // Without its entry, a queued event could be sent in a later session.
         if state.acks.is_bound(id) {
-            state.outgoing.cancel_unsent(id);
+            state.outgoing.cancel(id);
         }
         state.acks.forget(id);
     }
 
     /// Removes a timed-out emit from the queue. Returns false if it was already sent.
     pub(crate) fn cancel_unsent(&self, id: u64) -> bool {
-        self.lock().outgoing.cancel_unsent(id)
+        let mut state = self.lock();
+        state.outgoing.cancel(id);
+        state.acks.is_unsent(id)
     }
 
     pub(crate) fn unread_events(&self) -> usize {

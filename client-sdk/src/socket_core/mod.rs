@@ -23,3 +23,4 @@ mod user;
 mod version;
 
 pub(crate) use state::{SocketCore, SocketParts};
+pub(crate) use user::Login;

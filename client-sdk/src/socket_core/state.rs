@@ -15,6 +15,7 @@ use crate::event::Notice;
 use crate::inbox::InboxQueue;
 use crate::options::{Acknowledgement, SocketOptions};
 use crate::outgoing::{PendingAcks, SendQueue};
+use crate::pubsub::Statuses;
 use crate::resume::ResumeState;
 use crate::socket_core::first_rooms::FirstRooms;
 use crate::socket_core::undecodable::DecodeFailures;
@@ -48,9 +49,9 @@ pub(crate) struct SocketCore {
     pub(super) wake: Arc<Notify>,
     pub(super) negotiated: Arc<Negotiated>,
     pub(crate) retry_policy: RetryPolicy,
-    /// The status for new sessions, if the subscription has one. It is locked during a request, so
-    /// that a restored status cannot overwrite a newer one.
-    pub(crate) status: OnceLock<tokio::sync::Mutex<(Login, Value)>>,
+    /// The status for new sessions, if the subscription has one. It is locked while a request is
+    /// queued, so that a restored status cannot overwrite a newer one.
+    pub(crate) status: OnceLock<Mutex<Statuses>>,
     /// When a publish has last logged that it waits.
     pub(crate) wait_logged_at: Mutex<Option<tokio::time::Instant>>,
 }
@@ -229,6 +230,9 @@ impl State {
         self.phase = phase;
         self.id = None;
         self.acks.fail_sent();
+        if phase == Phase::Idle {
+            self.fail_session_requests();
+        }
         self.outgoing.drop_acks();
         self.renewal = None;
         self.watch.send_replace(match reason.is_final() {
@@ -238,6 +242,11 @@ impl State {
             },
         });
         self.inbox.push_state(Notice::Disconnected { reason });
+    }
+
+    /// Fails the requests that wait for their session, after the socket has stopped trying.
+    pub(super) fn fail_session_requests(&mut self) {
+        self.acks.fail_other_sessions(None, &mut self.outgoing);
     }
 
     /// Shows in the watch why a socket that wants to connect is not connected yet.

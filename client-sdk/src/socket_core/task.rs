@@ -124,9 +124,9 @@ impl SocketCore {
         while let Some(packet) = state.outgoing.pop() {
             let refused = self.negotiated.check_size(&packet);
             match (packet.kind, refused) {
-                (OutgoingKind::Request(id), Ok(())) => state.acks.sent(id),
+                (OutgoingKind::Request { id, .. }, Ok(())) => state.acks.sent(id),
                 (_, Ok(())) => {}
-                (OutgoingKind::Request(id), Err(error)) => {
+                (OutgoingKind::Request { id, .. }, Err(error)) => {
                     state.acks.resolve(id, Err(AckError::Refused(error)));
                     continue;
                 }
@@ -227,7 +227,9 @@ impl SocketCore {
         state.server_reason = DisconnectReason::ServerDisconnect;
         state.handled.take_if(|_| !recovered);
         let session = state.resume.session();
-        state.acks.fail_other_sessions(session, &mut state.outgoing);
+        state
+            .acks
+            .fail_other_sessions(Some(session), &mut state.outgoing);
         let now = Connected {
             id: reply.sid,
             recovered,
@@ -344,6 +346,7 @@ impl SocketCore {
                 return Ok(());
             }
             state.phase = Phase::Idle;
+            state.fail_session_requests();
             state
                 .watch
                 .send_replace(ConnectionState::Rejected(data.clone()));

@@ -12,7 +12,7 @@ use crate::state::ResumeReport;
 use crate::wire::ConnectReply;
 
 /// Numbers the periods between possible changes of the user.
-pub(super) type Login = u64;
+pub(crate) type Login = u64;
 
 /// What the client knows about the user of one connection.
 #[derive(Default)]

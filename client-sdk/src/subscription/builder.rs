@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use crate::auth::Auth;
 use crate::client::Client;
 use crate::options::{Acknowledgement, SocketOptions};
+use crate::pubsub::Statuses;
 use crate::socket::Socket;
 use crate::subscription::stream::Settings;
 use crate::subscription::{Checkpoint, OffsetStore, Subscription, SubscriptionError};
@@ -161,7 +162,8 @@ impl SubscriptionBuilder {
             .socket_as(self.auth, &checkpoint.namespace, options)?;
         if let Some(status) = self.status {
             let core = socket.core();
-            core.status.get_or_init(|| (core.login(), status).into());
+            core.status
+                .get_or_init(|| Statuses::new(core.login(), status).into());
         }
         Ok((
             socket.clone(),

@@ -20,7 +20,7 @@ const LEEWAY_S: f64 = 25.0;
 const LIFETIME_MIN_S: f64 = 1.0;
 /// A token with a later or unreadable expiry is renewed as if it had this lifetime.
 const LIFETIME_MAX_S: f64 = 86_400.0;
-/// How often a join replaces an expired or revoked token before it fails.
+/// How often in a row a join replaces an expired or revoked token before it fails.
 const STALE_RETRIES_MAX: usize = 2;
 /// A revocation also covers the tokens that are issued later in the same second.
 const STALE_PAUSE: Duration = Duration::from_secs(1);
@@ -97,7 +97,7 @@ impl Join {
         permits: &Semaphore,
         may_send: impl Fn() -> bool,
     ) -> JoinResult {
-        let pubsub = self.socket.pubsub();
+        let pubsub = self.socket.pubsub().patient();
         let (mut backoff, mut stale) = (Backoff::new(RETRY_BACKOFF), 0);
         loop {
             if let (Some(provider), None) = (&self.provider, &options.token) {
@@ -131,6 +131,8 @@ impl Join {
                     sleep(STALE_PAUSE).await;
                 }
                 _ if error.is_temporary() => {
+                    // During a long outage, even a fresh token expires.
+                    stale = 0;
                     sleep(backoff.delay_after(retry_after, rand::random())).await;
                 }
                 _ => return Err(error),

@@ -318,7 +318,7 @@ impl Subscription {
     fn start_session(&mut self, session: SessionNumber) {
         self.gap_deadline.take_if(|it| it.is_terminated());
         if self.socket.core().status.get().is_some() {
-            let task = tokio::spawn(self.socket.pubsub().restore_status(session));
+            let task = tokio::spawn(self.socket.pubsub().patient().restore_status(session));
             self.restoring_status = Some(AbortOnDropHandle::new(task));
         }
         for target in self.checkpoint.targets() {

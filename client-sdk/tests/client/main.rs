@@ -8,6 +8,7 @@ mod decoding;
 mod drain;
 mod fake;
 mod first_join;
+mod outages;
 mod pubsub;
 mod reconnect;
 mod resume;
