@@ -5,7 +5,7 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
@@ -54,11 +54,15 @@ pub(super) fn memory_limit() -> Option<u64> {
 }
 
 fn memory_limit_in(root: &Path) -> Option<u64> {
-    let folders = cgroup::folders(root, "memory").into_iter();
-    let files = folders.flat_map(|folder| LIMITS.map(|name| folder.join(name)));
+    let folders = cgroup::folders(root, "memory");
+    let files = folders
+        .iter()
+        .flat_map(|it| LIMITS.map(|name| it.join(name)));
     let limits = files.filter_map(|file| read_to_string(file).ok()?.trim().parse().ok());
+    // Version 1 also states the limit of the ancestors that a container cannot see.
+    let inherited = statistic(&folders, "hierarchical_memory_limit ");
     let machine = named_bytes(root.join("proc/meminfo"), "MemTotal:");
-    limits.chain(machine).min()
+    limits.chain(inherited).chain(machine).min()
 }
 
 pub(super) fn quota_cores() -> Option<usize> {
@@ -93,9 +97,13 @@ pub(super) fn socket_bytes() -> Option<u64> {
 
 /// Version 1 has no such line, and does not count these buffers against its limit.
 fn socket_bytes_in(root: &Path) -> Option<u64> {
-    let folder = cgroup::folders(root, "memory").into_iter().next()?;
-    let text = read_to_string(folder.join("memory.stat")).ok()?;
-    let bytes = text.lines().find_map(|line| line.strip_prefix("sock "))?;
+    statistic(&cgroup::folders(root, "memory"), "sock ")
+}
+
+/// Reads a line of the innermost cgroup's `memory.stat`.
+fn statistic(folders: &[PathBuf], name: &str) -> Option<u64> {
+    let text = read_to_string(folders.first()?.join("memory.stat")).ok()?;
+    let bytes = text.lines().find_map(|line| line.strip_prefix(name))?;
     bytes.parse().ok()
 }
 
@@ -206,6 +214,18 @@ mod tests {
         assert_eq!(limit("5:cpu:/c\n4:memory:/a/b\n0::/c", &files), 500);
         assert_eq!(limit("4:blkio,memory:/c", &files), 100);
         assert_eq!(limit("4:memory:/", &files), 1024);
+    }
+
+    #[test]
+    fn version_1_reveals_the_limit_of_a_hidden_parent() {
+        let stat = "rss 1\nhierarchical_memory_limit 500\nhierarchical_memsw_limit 100";
+        for (own, lowest) in [("9223372036854771712", 500), ("300", 300)] {
+            let files = [
+                ("memory/memory.limit_in_bytes", own),
+                ("memory/memory.stat", stat),
+            ];
+            assert_eq!(limit("4:memory:/ecs/task/container", &files), lowest);
+        }
     }
 
     #[test]
