@@ -53,6 +53,7 @@ pub mod socketio;
 mod spelling;
 #[cfg(test)]
 mod testing;
+mod toml_error;
 
 pub use app::{ServeError, Server, ServerBuilder};
 pub use auth::jwt;

@@ -14,6 +14,7 @@ use super::key::{FILE_KEY, Key, Section};
 use super::keys::KEYS;
 use super::removed::{self, REMOVED};
 use super::warnings::Warning;
+use crate::toml_error;
 
 /// Looks up an environment variable. Outside tests this is `std::env::var_os`.
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -161,18 +162,9 @@ impl Sources {
         match toml::from_str::<Table>(&text) {
             Ok(table) => self.read_table(path, Section::Node, table),
             Err(error) => {
-                let line = error.span().map_or(1, |span| {
-                    1 + text
-                        .bytes()
-                        .take(span.start)
-                        .filter(|byte| *byte == b'\n')
-                        .count()
-                });
-                let problem = format!(
-                    "is not valid TOML: {}: line {line}: {}",
-                    path.display(),
-                    error.message()
-                );
+                let (line, problem) = toml_error::describe(&text, &error);
+                let path = path.display();
+                let problem = format!("is not valid TOML: {path}: line {line}: {problem}");
                 reject(problem, "key = value lines and [engine], [dev] tables");
                 self.is_file_unread = true;
             }

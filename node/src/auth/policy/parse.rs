@@ -14,6 +14,7 @@ use super::pattern::Pattern;
 use super::rule::{ClientRule, Condition, Conditions, EVENTS_FORM, EventLimits, Rule, SIZE_FORM};
 use super::section::Section;
 use super::{Permissions, retain};
+use crate::toml_error;
 
 /// The key of the table that holds a namespace's rules for clients without a token.
 const GUESTS: &str = "guests";
@@ -49,8 +50,8 @@ impl Lines {
 pub(super) fn tables(text: &str, is_wanted: fn(&str) -> bool) -> Result<Permissions, String> {
     let lines = Lines(text.match_indices('\n').map(|(at, _)| at).collect());
     let table = DeTable::parse(text).map_err(|error| {
-        let line = lines.at(error.span().map_or(0, |span| span.start));
-        format!("is not valid TOML: {} (line {line})", error.message())
+        let (line, problem) = toml_error::describe(text, &error);
+        format!("is not valid TOML: {problem} (line {line})")
     })?;
     let mut sections = Vec::new();
     let all = table.get_ref().iter();

@@ -6,6 +6,7 @@ use toml::Table;
 use toml::de::DeTable;
 
 use crate::cli::known_cluster::{API_PORT, CLIENT_PORT, PEER_PORT};
+use crate::toml_error;
 
 /// What decides this machine's address and role.
 pub(super) struct Placement<'a> {
@@ -23,9 +24,7 @@ impl Placement<'_> {
     /// Adds the role and the listen addresses that `input` lacks. Its comments stay.
     pub(super) fn apply(&self, input: &str) -> Result<String, String> {
         let given: Table = toml::from_str(input).map_err(|error| {
-            let before = input.bytes().take(error.span().map_or(0, |it| it.start));
-            let line = 1 + before.filter(|byte| *byte == b'\n').count();
-            let problem = error.message();
+            let (line, problem) = toml_error::describe(input, &error);
             format!("the configuration is not valid TOML: line {line}: {problem}")
         })?;
         let previous = self.previous.and_then(|text| toml::from_str(text).ok());

@@ -7,6 +7,7 @@ use super::Bundle;
 use crate::config::error::{ConfigError, Origin};
 use crate::config::sources::{Sources, suggestion, text_for};
 use crate::config::{Key, Mode, Permissions, Section, removed};
+use crate::toml_error;
 
 const AT_THE_TOP: &str = "this key at the top of the document, above the first table";
 
@@ -19,8 +20,8 @@ pub(super) fn collect(bundle: &Bundle) -> Sources {
     let (spans, table) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => {
-            let origin = origin(error.span().map_or(0, |span| span.start));
-            let problem = format!("is not valid TOML: {}", error.message());
+            let (line, problem) = toml_error::describe(text, &error);
+            let (origin, problem) = (bundle.origin(line), format!("is not valid TOML: {problem}"));
             let expected = "key = value lines, followed by the policy's tables";
             (sources.errors).push(line_error("the document", origin, problem, expected));
             sources.is_file_unread = true;

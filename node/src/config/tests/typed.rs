@@ -15,6 +15,16 @@ fn a_file_that_is_not_understood_is_the_only_error() {
 }
 
 #[test]
+fn a_no_break_space_after_a_key_is_named() {
+    let ConfigErrors(errors) = check(&[], &[], "zone\u{a0}= \"west\"").unwrap_err();
+    let problem = &errors[0].wrong;
+    assert!(
+        problem.contains("column 5 has a no-break space"),
+        "{problem}"
+    );
+}
+
+#[test]
 fn extra_whitespace_and_commas_around_values_are_ignored() {
     let typed = [
         ("client-addr", " localhost:3001 "),
