@@ -48,6 +48,7 @@ mod document;
 #[doc(hidden)]
 pub mod internal;
 mod kubernetes;
+mod parse_limits;
 pub mod pubsub;
 pub mod socketio;
 mod spelling;

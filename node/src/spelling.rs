@@ -4,7 +4,6 @@
 //! The generic functions are for `#[serde(default, deserialize_with = "…")]`. They read raw JSON,
 //! so they do not work within `untagged` or `flatten`.
 
-use roomcast_proto::socketio::tree;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -31,7 +30,7 @@ fn parse_name<E: Error>(json: &str) -> Result<String, E> {
     number.map_err(|_| E::custom("a name must be a string or a number"))
 }
 
-/// A list of names, or one name. It is never `null` or `""`.
+/// A list of names, or one name. It is never `null` or `""`. `parse_limits` bounds its length.
 #[derive(Debug, Default)]
 pub(crate) struct Names(pub(crate) Vec<String>);
 
@@ -40,7 +39,6 @@ impl<'de> Deserialize<'de> for Names {
         match Box::<RawValue>::deserialize(from)?.get() {
             EMPTY => Err(Error::custom("the name is empty")),
             list if list.starts_with('[') => {
-                tree::check_size::<D::Error>(list.as_bytes())?;
                 let names: Vec<Name> = serde_json::from_str(list).map_err(Error::custom)?;
                 Ok(Self(names.into_iter().map(|name| name.0).collect()))
             }
@@ -163,12 +161,5 @@ mod tests {
         for json in ["true", "[42]", "{}"] {
             assert!(serde_json::from_str::<Name>(json).is_err(), "{json}");
         }
-    }
-
-    #[test]
-    fn a_list_of_names_is_bounded_above_the_largest_target() {
-        let read = |count| serde_json::from_str::<Names>(&format!("{:?}", vec![1; count]));
-        assert!(read(roomcast_state::SERVER_TARGETS_MAX).is_ok());
-        assert!(read(60_000).is_err());
     }
 }

@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use roomcast_client::{Args, Client, Notice, Socket, SocketOptions};
 use roomcast_cluster_tests::backend::{KEEP, NAMESPACE, TAKE, TestBackend};
 use roomcast_cluster_tests::cluster::{Cluster, ClusterSpec};
+use roomcast_proto::api::backend_client::BackendClient;
+use roomcast_proto::api::{self, from_backend, to_backend};
 use roomcast_testkit::wait::until;
 use serde_json::Value;
 use tokio::task::JoinHandle;
@@ -293,4 +296,75 @@ async fn a_timed_out_call_from_another_node_frees_its_window_slot() {
     }
     backend.with(|record| assert_eq!(record.taken.len(), 3));
     client.close().await;
+}
+
+/// Sends messages on a new stream. Returns the errors of its operations and of the stream itself.
+async fn errors_of(api: SocketAddr, messages: Vec<from_backend::Message>) -> Vec<String> {
+    let mut client = BackendClient::connect(format!("http://{api}"))
+        .await
+        .unwrap();
+    let messages = messages.into_iter().map(Some);
+    let sent = stream::iter(messages.map(|message| api::FromBackend { message }));
+    let responses = client.serve(sent.chain(stream::pending())).await;
+    let (mut responses, mut errors) = (responses.unwrap().into_inner(), Vec::new());
+    loop {
+        match timeout(LIMIT, responses.message()).await.unwrap() {
+            Ok(response) => {
+                if let Some(to_backend::Message::Result(result)) = response.unwrap().message
+                    && let Some(api::result::Outcome::Error(error)) = result.outcome
+                {
+                    errors.push(error.message);
+                }
+            }
+            Err(status) => return [errors, vec![status.message().to_owned()]].concat(),
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_backends_lists_and_names_are_limited_where_they_enter() {
+    let spec = ClusterSpec::new(1).setting("backends", "/app=app");
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let (address, long) = (cluster.addrs[0].api, "x".repeat(100_000));
+    let hello = |namespace: &str, events| {
+        let namespaces = vec![api::Registration {
+            namespace: namespace.to_owned(),
+            events: vec![String::new(); events],
+            open: true,
+            ..Default::default()
+        }];
+        from_backend::Message::Hello(api::Hello {
+            namespaces,
+            ..Default::default()
+        })
+    };
+    let errors = errors_of(address, vec![hello(NAMESPACE, 300_000)]).await;
+    assert!(errors[0].contains("items together"), "{errors:?}");
+    let errors = errors_of(address, vec![hello(&long, 0)]).await;
+    assert_eq!(errors, ["a namespace must have at most 1024 bytes"]);
+
+    let emit = |room: &str, name: &str, key: &str| {
+        let mut emit = api::operation::Emit::default();
+        emit.target.get_or_insert_default().rooms = vec![room.to_owned()];
+        emit.event.get_or_insert_default().name = name.to_owned();
+        emit.key = Some(key.to_owned());
+        from_backend::Message::Operation(api::Operation {
+            number: 1,
+            what: Some(api::operation::What::Emit(emit)),
+            ..Default::default()
+        })
+    };
+    let many = from_backend::Message::Operations(api::Operations {
+        operations: vec![api::Operation::default(); 20_000],
+        retry: false,
+    });
+    let emits = [(&*long, "e", "k"), ("r", &long, "k"), ("r", "e", &long)];
+    let emits = emits.map(|(room, name, key)| emit(room, name, key));
+    let messages = [vec![hello(NAMESPACE, 0)], emits.into(), vec![many]].concat();
+    let errors = errors_of(address, messages).await;
+    let expected = ["a room name", "the event's name", "key must", "the lists"];
+    assert_eq!(errors.len(), expected.len(), "{errors:?}");
+    for (error, start) in errors.iter().zip(expected) {
+        assert!(error.starts_with(start), "{error}");
+    }
 }

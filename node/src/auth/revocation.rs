@@ -10,6 +10,7 @@ use roomcast_types::limits;
 use serde_json::{Map, Value};
 
 use super::jwt::{LEEWAY_S, UnverifiedToken, VerifiedToken, id};
+use crate::parse_limits::check_name;
 
 /// The setting `jwt_lifetime_max`. A revocation lasts until all such tokens have expired.
 #[derive(Clone)]
@@ -87,7 +88,16 @@ impl Revocation {
 
     /// Returns the identity or the token's ID, or the reason why the name would revoke nothing. The
     /// reason never quotes the name, which may be a credential.
-    pub(crate) fn target(&self) -> Result<Whose, &'static str> {
+    pub(crate) fn target(&self) -> Result<Whose, String> {
+        let whose = self.named()?;
+        match &whose {
+            Whose::Identity(name) => check_name("identity", name, limits::IDENTITY_BYTES_MAX)?,
+            Whose::TokenId(id) => check_name("a token's ID", id, limits::NAME_BYTES_MAX)?,
+        }
+        Ok(whose)
+    }
+
+    fn named(&self) -> Result<Whose, &'static str> {
         let (Whose::Identity(name) | Whose::TokenId(name)) = &self.whose;
         if name.is_empty() {
             return Err("identity or token is empty");
@@ -109,7 +119,7 @@ impl Revocation {
     }
 
     /// Returns the log command. By default, it covers the tokens that were issued up to now.
-    pub(crate) fn into_command(self, lifetime: Duration) -> Result<Revoke, &'static str> {
+    pub(crate) fn into_command(self, lifetime: Duration) -> Result<Revoke, String> {
         let now_s = unix_time().as_secs();
         let issued_s = self.issued_through.unwrap_or(now_s);
         // The issue time, the lifetime and the expiry each have the leeway.
@@ -172,6 +182,21 @@ mod tests {
         };
         assert!(kept(Duration::from_secs(1)) > lifetime + Duration::from_secs(2 * LEEWAY_S));
         assert_eq!(kept(2 * lifetime), 2 * lifetime);
+    }
+
+    #[test]
+    fn a_name_that_no_token_can_have_is_rejected() {
+        for (extra, is_valid) in [(0, true), (1, false)] {
+            let identity = "i".repeat(limits::IDENTITY_BYTES_MAX + extra);
+            let id = "t".repeat(limits::NAME_BYTES_MAX + extra);
+            for revocation in [
+                Revocation::of_identity(identity),
+                Revocation::of_token(jwt(&format!(r#"{{"jti":"{id}"}}"#))),
+                Revocation::of_token(id),
+            ] {
+                assert_eq!(revocation.target().is_ok(), is_valid);
+            }
+        }
     }
 
     #[test]

@@ -35,6 +35,7 @@ pub(super) async fn send(
     request: Tell,
 ) -> Result<BoxFuture<'static, result::Outcome>, Refusal> {
     messages::payload(request.event.clone())?;
+    messages::check_key(Some(&request.key))?;
     let deadline = messages::timeout(request.timeout_ms)?;
     let event = BackendEvent {
         namespace: io.namespace().to_owned(),

@@ -61,8 +61,8 @@ pub(super) fn claims(claims: &Claims) -> String {
     Value::Object(claims.all().clone()).to_string()
 }
 
-/// Converts a backend's decision about a connect. Returns `None` if the decision is missing, or if
-/// its data is too long or not valid JSON.
+/// Converts a backend's decision about a connect. Returns `None` if the decision is missing, if
+/// its data or room prefix is too long, or if its data is not valid JSON.
 pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Rejection>> {
     use api::admission::{Decision, Recovery as Requested};
     match admission.decision? {
@@ -73,7 +73,9 @@ pub(super) fn decision(admission: api::Admission) -> Option<Result<Admission, Re
                 Requested::Off => Recovery::Off,
                 Requested::Always => Recovery::Always,
             };
-            if accept.data.len() > limits::MEMBER_DATA_BYTES_MAX {
+            if accept.data.len() > limits::MEMBER_DATA_BYTES_MAX
+                || accept.room_prefix.len() > limits::NAME_BYTES_MAX
+            {
                 return None;
             }
             Some(Ok(Admission {

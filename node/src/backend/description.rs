@@ -10,6 +10,7 @@ use roomcast_types::limits;
 
 use super::pattern_map::PatternMap;
 use crate::config::{Fit, NamespacePattern};
+use crate::parse_limits::check_name;
 use crate::pubsub::{requests_replay, rooms_named};
 use crate::socketio::{Event, Socket};
 
@@ -150,6 +151,9 @@ impl Description {
         for mut registration in hello.namespaces {
             let mut names = std::mem::take(&mut registration.more_namespaces);
             names.push(registration.namespace.clone());
+            for name in &names {
+                check_name("a namespace", name, limits::NAME_BYTES_MAX)?;
+            }
             let registered = Arc::new(Registered::read(registration)?);
             for name in names {
                 let pattern = NamespacePattern::parse(&name)

@@ -174,7 +174,7 @@ impl Executor {
         };
         let logged = match what {
             What::Join(join) => for_socket()?
-                .join(messages::names(join.rooms)?)
+                .join(self.rooms(join.rooms)?)
                 .replaying(replay_request(join.after.as_deref())?),
             What::Leave(leave) => for_socket()?.leave(messages::names(leave.rooms)?),
             What::Disconnect(disconnect) => {
@@ -191,12 +191,12 @@ impl Executor {
             What::SocketsJoin(join) => {
                 let sockets = self.at(join.namespace, join.target)?;
                 sockets
-                    .sockets_join(messages::names(join.rooms)?)
+                    .sockets_join(self.rooms(join.rooms)?)
                     .replaying(replay_request(join.after.as_deref())?)
             }
             What::SocketsLeave(leave) => {
                 let sockets = self.at(leave.namespace, leave.target)?;
-                sockets.sockets_leave(messages::names(leave.rooms)?)
+                sockets.sockets_leave(self.rooms(leave.rooms)?)
             }
             What::DisconnectSockets(disconnect) => {
                 let sockets = self.at(disconnect.namespace, disconnect.target)?;
@@ -243,6 +243,7 @@ impl Executor {
             self.io(String::new())?.check_writable()?;
         }
         let EventArguments { json, attachments } = convert::payload(emit.event, emit.numeric_name)?;
+        messages::check_key(emit.key.as_deref())?;
         let broadcast = self.to(emit.target)?.key(emit.key);
         let logged = broadcast.emit_as(class, json, attachments)?;
         Ok(logged.map_or(Started::Done, |logged| Started::Logged(Box::new(logged))))
@@ -294,15 +295,22 @@ impl Executor {
 
     /// Validates a target. A backend with channels may name more rooms.
     fn target(&self, target: Option<Target>) -> Result<socketio::Target, Refusal> {
-        match (&self.backend.channels, target) {
+        let target = match (&self.backend.channels, target) {
             (Some(_), Some(Target { rooms, except, all }))
                 if rooms.len() + except.len() <= roomcast_state::SERVER_TARGETS_MAX =>
             {
                 let rooms = messages::audience(all, rooms)?;
-                Ok(socketio::Target { rooms, except })
+                socketio::Target { rooms, except }
             }
-            (_, target) => messages::target(target),
-        }
+            (_, target) => messages::target(target)?,
+        };
+        self.io(String::new())?.check_target(&target)?;
+        Ok(target)
+    }
+
+    fn rooms(&self, rooms: Vec<String>) -> Result<Vec<String>, Refusal> {
+        self.io(String::new())?.check_room_names(&rooms)?;
+        messages::names(rooms)
     }
 
     fn io(&self, namespace: String) -> Result<Io, Refusal> {

@@ -20,6 +20,7 @@
 //! - `call`: makes one call to a backend.
 //! - `executor`: runs a backend's operations.
 //! - `backend_events`: events between the backends of a namespace.
+//! - `codec`: measures and decodes the stream's messages.
 //! - `convert`: conversions to and from the stream's messages.
 //! - `call_table`: the open calls of one stream.
 //! - `budget`: the bytes that may wait in one direction of a stream.
@@ -42,6 +43,7 @@ mod budget;
 mod call;
 mod call_table;
 mod channels;
+mod codec;
 mod convert;
 mod description;
 mod discovery;

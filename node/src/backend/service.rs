@@ -4,19 +4,21 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use async_trait::async_trait;
+use axum::extract::State;
+use axum::routing::post;
 use roomcast_platform::edge;
 use roomcast_platform::late::Late;
-use roomcast_proto::api::backend_server::{Backend as BackendService, BackendServer};
 use roomcast_proto::api::{
     FromBackend, Hello, Limits, Operation, ToBackend, Welcome, from_backend, operation, to_backend,
 };
 use roomcast_types::limits;
 use tokio::time::{sleep, timeout};
+use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::access;
 use super::backends::Backends;
+use super::codec::{BackendCodec, SERVE};
 use super::description::Description;
 use super::executor::{Executor, reject_closed, report_done};
 use super::hub::Hub;
@@ -49,28 +51,14 @@ impl BackendDoor {
 
     /// Returns the service's gRPC routes.
     pub(crate) fn router(&self) -> axum::Router {
-        let service = BackendServer::new(Service(self.clone()))
-            .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX);
-        let routes = tonic::service::Routes::from(axum::Router::new());
-        routes.add_service(service).into_axum_router()
+        let routes = axum::Router::new().route(SERVE, post(respond));
+        routes.with_state(self.clone())
     }
-}
-
-#[derive(Debug)]
-struct Service(BackendDoor);
-
-#[async_trait]
-impl BackendService for Service {
-    type ServeStream = Sent;
 
     /// Returns the response stream immediately, because some gRPC clients send their `Hello` only
     /// after they receive the headers.
-    async fn serve(
-        &self,
-        request: Request<Streaming<FromBackend>>,
-    ) -> Result<Response<Sent>, Status> {
-        let hub = self.0.hub().filter(|hub| !hub.is_draining());
+    fn open(&self, request: Request<Streaming<FromBackend>>) -> Result<Response<Sent>, Status> {
+        let hub = self.hub().filter(|hub| !hub.is_draining());
         let hub = hub.ok_or_else(|| Status::unavailable("this node is starting or draining"))?;
         let (stream, sent) = BackendStream::new(hub.cluster.memory());
         let caller = Caller::of(request.extensions());
@@ -79,6 +67,18 @@ impl BackendService for Service {
         edge::spawn(run(Arc::clone(hub), stream, caller, token, incoming));
         Ok(Response::new(sent))
     }
+}
+
+/// The generated server would decode a message without measuring it.
+async fn respond(
+    State(door): State<BackendDoor>,
+    request: axum::extract::Request,
+) -> http::Response<tonic::body::Body> {
+    let mut grpc = Grpc::new(BackendCodec)
+        .max_decoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(limits::BACKEND_MESSAGE_BYTES_MAX);
+    let open = tower::service_fn(move |request| std::future::ready(door.open(request)));
+    grpc.streaming(open, request).await
 }
 
 async fn run(
@@ -125,7 +125,7 @@ async fn hello(
         // A stream replaces those of the same instance, which must not belong to another token.
         hello.instance = format!("{name}:{}", hello.instance);
     }
-    Description::read(hello).map_err(Status::invalid_argument)
+    Description::read(hello).map_err(|why| messages::refusal_status(&Refusal::invalid(why)))
 }
 
 async fn serve(

@@ -4,12 +4,20 @@ use bytes::Bytes;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{args, libraries, plain};
 use roomcast_state::{AFTER_KEYS_MAX, KEY_BYTES_MAX, TARGETS_MAX};
+use roomcast_types::limits;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
 
 use super::reply::{Code, Refusal};
+use crate::parse_limits;
 use crate::socketio::{Audience, Event, EventClass, Socket, Target, UnloggedClass};
 use crate::spelling::{self, Name, Names};
+
+fn parse<T: DeserializeOwned>(json: &[u8]) -> serde_json::Result<T> {
+    parse_limits::check_json(json, limits::CLIENT_REQUEST_ITEMS_MAX)
+        .map_err(serde_json::Error::custom)?;
+    plain::read(json)
+}
 
 /// Reads argument `index`. An absent argument and `null` are equivalent.
 pub(crate) fn argument<T: DeserializeOwned>(
@@ -20,7 +28,7 @@ pub(crate) fn argument<T: DeserializeOwned>(
     let Some(raw) = event.args.get(index) else {
         return Ok(None);
     };
-    plain::read::<Option<T>>(raw).map_err(|error| Refusal::invalid(format!("{what}: {error}")))
+    parse(raw).map_err(|error| Refusal::invalid(format!("{what}: {error}")))
 }
 
 /// Reads a required argument.
@@ -135,10 +143,10 @@ struct WireTarget {
 impl WireTarget {
     fn read(json: &[u8]) -> serde_json::Result<Self> {
         if json.trim_ascii_start().starts_with(b"{") {
-            return plain::read(json);
+            return parse(json);
         }
         Ok(Self {
-            rooms: plain::read(json)?,
+            rooms: parse(json)?,
             ..Self::default()
         })
     }
@@ -189,6 +197,8 @@ impl Publish {
             return Err(Refusal::invalid("a target room is missing or empty"));
         }
         let Name(named) = required(&event, 1, "the event's name")?;
+        parse_limits::check_name("the event's name", &named, limits::NAME_BYTES_MAX)
+            .map_err(Refusal::invalid)?;
         let invalid = |error: &dyn std::fmt::Display| {
             Refusal::invalid(format!("the event {named:?}: {error}"))
         };

@@ -531,6 +531,30 @@ async fn history_waits_for_a_future_offset_and_fails_if_it_is_not_reached() {
 }
 
 #[tokio::test]
+async fn long_lists_and_names_are_rejected_with_a_short_error() {
+    let node = node().await;
+    let mut wire = node.joined().await;
+    crate::testing::steady_clock();
+    let names = vec![1; limits::CLIENT_REQUEST_ITEMS_MAX / 2];
+    let long = "x".repeat(50_000);
+    let target = json!({ "rooms": names, "except": names, "after_keys": [1] });
+    for (request, words) in [
+        (json!(["publish", target, "e"]), "items together"),
+        (json!(["join", vec![1; 20_000]]), "items together"),
+        (json!(["publish", "r", long]), "at most 1024 bytes"),
+        (json!(["history", "r", { "after": long }]), "malformed"),
+        (json!(["join", "r", { &long: 1 }]), "unknown field"),
+        (json!([long]), "unknown event"),
+    ] {
+        let response = wire.ask(&request.to_string()).await;
+        let message = response["error"]["message"].as_str().unwrap();
+        assert!(message.contains(words), "{message}");
+        assert!(message.len() <= limits::ERROR_MESSAGE_BYTES_MAX);
+    }
+    node.end().await;
+}
+
+#[tokio::test]
 async fn an_oversized_auth_field_is_rejected_by_name() {
     let node = node().await;
     for (key, bytes) in [

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use roomcast_platform::denials::{self, DenialKind, DeniedCaller};
-use roomcast_platform::metrics;
+use roomcast_platform::{metrics, printable};
 use roomcast_state::Fence;
 use roomcast_types::limits;
 use serde_json::{Value, json};
@@ -109,11 +109,11 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Creates an error with a code and a message.
+    /// Creates an error with a code and a message. A message above 2 KiB loses its middle.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             code,
-            message: message.into(),
+            message: printable::shortened(message.into()),
         }
     }
 
@@ -167,6 +167,7 @@ impl Refusal {
 
     /// The error for an event that has no handler.
     pub(crate) fn unknown_event(name: &str) -> Self {
+        let name = printable::shortened(name.into());
         Self::new(Code::UnknownEvent, format!("unknown event {name:?}"))
     }
 

@@ -50,7 +50,7 @@ impl Io {
     /// The usual errors of an operation, and also:
     /// - `UnknownOutcome` if only some groups have applied the revocation.
     /// - `Overloaded` if the limit of active revocations has been reached.
-    /// - `Invalid` for an empty name, an identity that is a JWT, or a JWT without `jti`.
+    /// - `Invalid` for an empty or long name, an identity that is a JWT, or a JWT without `jti`.
     pub async fn revoke(&self, revocation: Revocation) -> Result<(), OperationError> {
         let application = self.cluster.server_events().application();
         let lifetime = application.and_then(|it| it.state().get::<TokenLifetime>().cloned());

@@ -10,6 +10,7 @@
 //! - [`binary`]: attachments and their placeholders.
 //! - [`plain`]: reads values from a client's JSON.
 //! - [`tree`]: builds a `Value` from a client's JSON, within a limit.
+//! - [`outline`]: measures a request before it is parsed.
 //! - [`libraries`]: the limits and reserved names of client libraries.
 //! - `shape`: the length and the depth of a payload, which some parsers limit.
 //! - [`v2`]: the packets in which Socket.IO 2 differs.
@@ -28,6 +29,7 @@ mod json;
 pub mod libraries;
 mod mark;
 mod msgpack;
+pub mod outline;
 pub mod packet;
 pub mod parser;
 pub mod plain;

@@ -30,12 +30,12 @@ const REVIEWED: &[(&str, usize)] = &[
     ("proto/src/socketio/json.rs", 3),
     ("proto/src/socketio/plain.rs", 3),
     ("proto/src/socketio/tree.rs", 3),
-    // Strings, raw text, flat structs, and lists that `tree::check_size` bounds.
+    // Strings, raw text, flat structs, and lists that `parse_limits` bounds.
     ("node/src/api/http/json/batch.rs", 1),
     ("node/src/api/messages/target.rs", 1),
     ("node/src/diagnostics/backups.rs", 1),
     ("node/src/diagnostics/explain.rs", 2),
-    ("node/src/pubsub/request.rs", 3),
+    ("node/src/pubsub/request.rs", 1),
     ("node/src/socketio/connection/cursor.rs", 1),
     ("node/src/spelling.rs", 4),
     ("proto/src/engineio/handshake.rs", 1),
@@ -46,7 +46,7 @@ const REVIEWED: &[(&str, usize)] = &[
     ("node/src/socketio/socket/mod.rs", 1),
     // The application chooses the type, or has sent the body.
     ("node/src/api/http/json/object.rs", 2),
-    ("node/src/backend/webhook/message.rs", 5),
+    ("node/src/backend/webhook/message.rs", 4),
     ("node/src/backend/webhook/response.rs", 8),
     ("node/src/socketio/arguments/read.rs", 1),
     // Responses of other nodes and of identity providers.

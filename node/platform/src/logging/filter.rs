@@ -13,7 +13,7 @@ const DEFAULT: &str = "info";
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 /// What may follow `roomcast::`: the main crate's modules that log, and the target of trace IDs.
 const MODULES: &str = "api app auth backend backup cli client_port config diagnostics document \
-                       kubernetes pubsub socketio traces";
+                       kubernetes parse_limits pubsub socketio traces";
 /// The node's other crates that log. The manual writes `roomcast::raft` for `roomcast_raft`.
 const OWN_CRATES: [&str; 5] = ["cluster", "engine", "platform", "raft", "wal"];
 /// The crates that log. A directive may name one without a level.

@@ -1,6 +1,6 @@
 //! Sets up the server log.
 //!
-//! - `fields`: escapes the contents of log lines.
+//! - `fields`: escapes and bounds the contents of log lines.
 //! - `filter`: parses the log filter.
 //! - `output`: writes lines without waiting for their reader.
 //! - `throttle`: throttles repeated log lines.

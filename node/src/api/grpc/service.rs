@@ -186,8 +186,12 @@ impl Api for Service {
 
     async fn status(&self, request: Request<StatusRequest>) -> GrpcResult<StatusResponse> {
         let StatusRequest { namespace, hash } = request.into_inner();
-        let json = status_json(&*self.status, StatusOptions { namespace, hash }).await;
-        respond("Status", Ok(StatusResponse { json }))
+        let status = async {
+            messages::check_name("namespace", namespace.as_deref().unwrap_or_default())?;
+            let json = status_json(&*self.status, StatusOptions { namespace, hash }).await;
+            Ok(StatusResponse { json })
+        };
+        respond("Status", status.await)
     }
 
     async fn follow(&self, request: Request<FollowRequest>) -> GrpcResult<Self::FollowStream> {

@@ -29,6 +29,7 @@ use super::scopes::Rule;
 use crate::api::caller::Caller;
 use crate::api::messages::GRPC_PREFIX_BYTES;
 use crate::config::Scope;
+use crate::parse_limits::{self, MessageType};
 use crate::socketio::{Code, OperationError, Refusal};
 use crate::spelling;
 
@@ -40,6 +41,9 @@ const BODY_BYTES_MAX: usize = limits::API_REQUEST_BYTES_MAX + GRPC_PREFIX_BYTES;
 const LARGE_REQUESTS: &str = "large API requests";
 /// A body exists as bytes, in parsed form and as operations.
 const COPIES: usize = 3;
+/// Lists may take this multiple of a request's reservation after parsing. It covers a batch of the
+/// smallest real publishes, which has already waited for its memory.
+const LIST_OVERDRAFT: usize = 8;
 /// How long a body waits for memory. A longer wait would be no better than a retry.
 const WAIT_MAX: Duration = Duration::from_secs(limits::RETRY_AFTER_S as u64);
 
@@ -122,6 +126,15 @@ pub(super) async fn serve(
     response
 }
 
+/// Buffers and checks the only message of a gRPC call whose response is a stream.
+pub(super) async fn receive_message(
+    pool: &Arc<Pool>,
+    memory: &mut Reservation,
+    request: &mut Request,
+) -> Result<(), Refusal> {
+    Box::pin(receive(pool, memory, request, &|_| false)).await
+}
+
 async fn run<F: Future<Output = Response>>(
     pool: &Arc<Pool>,
     held: Option<Held>,
@@ -131,8 +144,10 @@ async fn run<F: Future<Output = Response>>(
 ) -> Result<Response, Refusal> {
     let mut memory = admit(pool, &request)?;
     let is_spare = request.extensions().get::<SpareRequest>().is_some();
+    // Protobuf is so dense that even a small message must be measured.
+    let needs_buffer = is_spare || is_grpc(&request);
     match request.body().size_hint().exact().map(usize::try_from) {
-        Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) if !is_spare => {
+        Some(Ok(bytes @ ..=limits::UPLOAD_ALLOWANCE_BYTES)) if !needs_buffer => {
             memory.resize(cost(bytes));
         }
         _ => Box::pin(receive(pool, &mut memory, &mut request, rejects)).await?,
@@ -151,7 +166,7 @@ fn cost(body_bytes: usize) -> usize {
     limits::API_CALL_BYTES + COPIES * body_bytes
 }
 
-/// Buffers the body. A large one replaces `memory` with a reservation for its announced size.
+/// Buffers and checks the body. A large one replaces `memory` with a reservation for its size.
 async fn receive(
     pool: &Arc<Pool>,
     memory: &mut Reservation,
@@ -209,9 +224,43 @@ async fn receive(
         }
         received.shrink_to_fit();
     }
-    memory.resize(cost(received.len()));
+    reserve_lists(pool, memory, request, &received)?;
     *request.body_mut() = received.into();
     Ok(())
+}
+
+/// Checks the lists of a complete body, and resizes `memory` to what the parsed request will take.
+fn reserve_lists(
+    pool: &Arc<Pool>,
+    memory: &mut Reservation,
+    request: &Request,
+    body: &[u8],
+) -> Result<(), Refusal> {
+    let items = match MessageType::of_method(request.uri().path()) {
+        Some(kind) => kind.check(grpc_messages(body)),
+        // The handler rejects it without parsing it.
+        None if body.len() > limits::API_REQUEST_BYTES_MAX => Ok(0),
+        None => parse_limits::check_json(body, limits::REQUEST_ITEMS_MAX),
+    };
+    let list_bytes = limits::REQUEST_ITEM_BYTES * items.map_err(Refusal::invalid)?;
+    if list_bytes <= LIST_OVERDRAFT * cost(body.len()) {
+        memory.resize(list_bytes.max(cost(body.len())));
+        return Ok(());
+    }
+    memory.resize(0);
+    let owner = token_owner(request);
+    let reserved = pool.try_reserve(owner.as_deref().unwrap_or(LARGE_REQUESTS), list_bytes);
+    *memory = reserved.ok_or_else(overloaded)?;
+    Ok(())
+}
+
+/// Returns the messages that tonic would decode, which includes those after a unary call's first.
+/// It rejects a compressed or an incomplete one.
+fn grpc_messages(mut body: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || match *body.split_off(..GRPC_PREFIX_BYTES)? {
+        [0, a, b, c, d] => body.split_off(..u32::from_be_bytes([a, b, c, d]) as usize),
+        _ => None,
+    })
 }
 
 /// Appends the next part of a body. Returns false at its end.
@@ -322,6 +371,26 @@ mod tests {
         assert_eq!(outcomes[4..20], [Err(Code::Overloaded); 16]);
         assert_eq!(outcomes[20..], [Ok(20_000), Ok(100)]);
         assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_short_message_with_long_lists_reserves_their_memory() {
+        let publishes = 10_000;
+        let parsed = publishes * limits::OBJECT_ITEMS * limits::REQUEST_ITEM_BYTES;
+        let pool = Pool::new(&table::REQUESTS, 2 * parsed);
+        let length = (2 * publishes as u32).to_be_bytes();
+        let body = [&[0][..], &length, &b"\n\0".repeat(publishes)].concat();
+        let calls = [(); 3].map(|()| {
+            let request = Request::post("/roomcast.v1.Api/PublishBatch");
+            let request = request.header(header::CONTENT_TYPE, GRPC_TYPE);
+            echo(
+                Arc::clone(&pool),
+                request.body(body.clone().into()).unwrap(),
+            )
+        });
+        let outcomes = futures_util::future::join_all(calls).await;
+        let overloaded = Err(Code::Overloaded);
+        assert_eq!(outcomes, [Ok(body.len()), overloaded, overloaded]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -19,7 +19,7 @@ use super::admission::{self, is_grpc};
 use super::error::HttpError;
 use super::json::follow;
 use super::open_streams::OpenStreams;
-use super::scopes::{Rule, rule};
+use super::scopes::{GRPC_FOLLOW, Rule, rule};
 use super::token_limits::TokenLimits;
 use crate::api::caller::{Caller, TokenName};
 use crate::api::messages;
@@ -126,7 +126,7 @@ impl ApiAuth {
             let serve = |request| admission::serve(&self.memory, rule, request, next);
             return self.run_unary(&credential, rule, request, serve).await?;
         }
-        let _memory = admission::admit(&self.memory.requests, &request)?;
+        let mut memory = admission::admit(&self.memory.requests, &request)?;
         let by = credential.name().unwrap_or_default().to_owned();
         request.extensions_mut().insert(TokenName(by.clone()));
         let listed = self.streams.add(credential.clone(), rule);
@@ -135,7 +135,11 @@ impl ApiAuth {
         // would then end the response with a successful status.
         let withdrawn = async move { withdrawn(&live, &credential, rule).await }.shared();
         let (path, is_grpc) = (request.uri().path().to_owned(), is_grpc(&request));
-        let request = request.map(|body| until(body, withdrawn.clone().map(|_| Ending::Complete)));
+        let ending = withdrawn.clone().map(|_| Ending::Complete);
+        let mut request = request.map(|body| until(body, ending));
+        if rule.path == GRPC_FOLLOW {
+            admission::receive_message(&self.memory.requests, &mut memory, &mut request).await?;
+        }
         let over = async move {
             // The response body owns this future, so these last as long as the stream.
             let _held = (slot, listed);

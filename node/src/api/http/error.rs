@@ -5,14 +5,12 @@ use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use roomcast_cluster::CommandError;
+use roomcast_platform::printable;
 use roomcast_types::limits;
 use serde_json::json;
 
 use crate::api::messages;
 use crate::socketio::{Refusal, error_json, retry_after_ms};
-
-/// The length limit of an error message, which may quote the request body.
-const MESSAGE_CHARS_MAX: usize = 400;
 
 /// An HTTP error response.
 #[derive(Debug)]
@@ -126,7 +124,7 @@ impl From<QueryRejection> for HttpError {
 
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
-        let message: String = self.message.chars().take(MESSAGE_CHARS_MAX).collect();
+        let message = printable::shortened(self.message.into());
         let error = error_json(self.code, &message);
         let body = json!({ "ok": false, "error": error });
         let mut response = (self.status, Json(body)).into_response();

@@ -32,6 +32,7 @@ const OPERATOR_READS: [&str; 8] = [
     "/v1/series",
 ];
 
+pub(super) const GRPC_FOLLOW: &str = "/roomcast.v1.Api/Follow";
 const GRPC_STATUS: &str = "/roomcast.v1.Api/Status";
 
 /// A restored cluster needs its revocations before its document admits clients.
@@ -157,7 +158,7 @@ pub(super) const RULES: &[Rule] = &[
     unary("/roomcast.v1.Api/Rooms", Read).namespaced(),
     unary("/roomcast.v1.Api/History", Read).namespaced(),
     unary(GRPC_STATUS, Read),
-    stream("/roomcast.v1.Api/Follow", Read).namespaced(),
+    stream(GRPC_FOLLOW, Read).namespaced(),
     stream("/roomcast.v1.Backend/Serve", Backend).namespaced(),
     unary("/v1/close-namespaces", Operate),
     unary("/v1/open-namespaces", Operate),

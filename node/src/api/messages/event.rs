@@ -6,6 +6,7 @@ use roomcast_proto::DecodeError;
 use roomcast_proto::api;
 use roomcast_proto::socketio::{Limits, args, binary, plain};
 
+use super::target::check_name;
 use crate::socketio::{Event, Refusal};
 
 /// A JSON array and the attachments that its placeholders refer to.
@@ -24,6 +25,7 @@ pub(crate) struct EventArguments {
 /// `invalid`, with a message that names the invalid part.
 pub(crate) fn payload(event: Option<api::Event>) -> Result<EventArguments, Refusal> {
     let event = event.ok_or_else(|| Refusal::invalid("the event is missing"))?;
+    check_name("the event's name", &event.name)?;
     let json = args::with_name(
         &event.name,
         if is_absent(&event.args) {

@@ -28,8 +28,8 @@ pub(crate) use refusal::{
 };
 pub(crate) use report::BackendReport;
 pub(crate) use target::{
-    audience, class, data, event_offset, limit, names, namespace, offset, resume_offset, room,
-    socket_id, target, timeout,
+    audience, check_key, check_name, class, data, event_offset, limit, names, namespace, offset,
+    resume_offset, room, socket_id, target, timeout,
 };
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 use super::refusal::not_found;
 use crate::socketio::rooms::boundary;
 use crate::socketio::{Audience, EventClass, Refusal, Target, UnloggedClass};
-use crate::spelling;
+use crate::{parse_limits, spelling};
 
 /// Validates a namespace name. An empty name means `/`.
 pub(crate) fn namespace(name: String) -> Result<String, Refusal> {
@@ -77,6 +77,17 @@ pub(crate) fn room(room: String) -> Result<String, Refusal> {
         return Err(Refusal::invalid("room is missing"));
     }
     Ok(room)
+}
+
+/// Checks the length of a name that has no lower limit.
+pub(crate) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
+    parse_limits::check_name(field, name, limits::NAME_BYTES_MAX).map_err(Refusal::invalid)
+}
+
+/// Checks the length of an idempotency key.
+pub(crate) fn check_key(key: Option<&str>) -> Result<(), Refusal> {
+    parse_limits::check_name("key", key.unwrap_or_default(), limits::KEY_BYTES_MAX)
+        .map_err(Refusal::invalid)
 }
 
 /// Converts a delivery class from its protobuf number.

@@ -5,7 +5,7 @@ use roomcast_proto::api::{
 };
 use roomcast_types::limits;
 
-use super::{Operations, check_names, to_refusal};
+use super::{Operations, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Code, Refusal};
 
@@ -20,7 +20,7 @@ impl Operations {
     ) -> Result<EmitWithAckResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let target = messages::target(request.target)?;
-        check_names(&io, &target)?;
+        io.check_target(&target)?;
         let timeout = messages::timeout(request.timeout_ms)?;
         let event = messages::payload(request.event)?;
         let broadcast = io.publish(target).timeout(timeout);

@@ -3,7 +3,7 @@
 use roomcast_proto::api::{FollowRequest, Target};
 use roomcast_types::limits;
 
-use super::{Operations, check_lengths, to_refusal};
+use super::{Operations, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Follow, FollowOptions, Refusal};
 
@@ -22,7 +22,7 @@ impl Operations {
                 "rooms must have at most {max} names"
             )));
         }
-        check_lengths(&io, request.rooms.iter())?;
+        io.check_room_names(&request.rooms)?;
         let after = match request.after.as_str() {
             "" => None,
             after => Some(messages::offset("after", after)?),

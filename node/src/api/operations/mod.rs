@@ -34,7 +34,7 @@ use roomcast_platform::late::Late;
 pub(crate) use self::read::RoomSizesPage;
 use crate::api::caller::Caller;
 use crate::api::messages;
-use crate::socketio::{Code, Io, OperationError, Refusal, Target};
+use crate::socketio::{Code, Io, OperationError, Refusal};
 
 /// The application operations of this node. Every operation fails with `unavailable` until the node
 /// has joined its cluster.
@@ -95,22 +95,6 @@ impl Operations {
             return Err(Refusal::new(Code::Unavailable, why));
         }
         Ok(io)
-    }
-}
-
-/// Checks the length of the target's room names.
-fn check_names(io: &Io, target: &Target) -> Result<(), Refusal> {
-    let names = target.rooms.names().iter().chain(&target.except);
-    check_lengths(io, names)
-}
-
-fn check_lengths<'a>(io: &Io, mut names: impl Iterator<Item = &'a String>) -> Result<(), Refusal> {
-    let max = io.room_name_bytes_max();
-    match names.find(|name| name.len() > max) {
-        Some(_) => Err(Refusal::invalid(format!(
-            "a room name must have at most {max} bytes"
-        ))),
-        None => Ok(()),
     }
 }
 

@@ -15,7 +15,7 @@ use roomcast_types::limits;
 use tokio::task::unconstrained;
 
 use super::batch_order::{BatchOrder, Progress};
-use super::{Operations, check_names, to_refusal};
+use super::{Operations, to_refusal};
 use crate::api::messages;
 use crate::socketio::{EventClass, Io, OperationError, OperationResult, Refusal};
 use crate::spelling;
@@ -152,7 +152,7 @@ impl Operations {
         after_key: Option<String>,
     ) -> Result<Issued, Refusal> {
         let target = messages::target(request.target)?;
-        check_names(&io, &target)?;
+        io.check_target(&target)?;
         let class = messages::class(request.class)?;
         if class != EventClass::Logged {
             io.check_writable()?;
@@ -204,17 +204,8 @@ fn on_behalf_of(sender: api::Sender) -> Result<Source, Refusal> {
 }
 
 fn check_key(class: EventClass, key: Option<&str>) -> Result<(), Refusal> {
-    let Some(key) = key.filter(|key| !key.is_empty()) else {
-        return Ok(());
-    };
-    if class != EventClass::Logged {
+    if class != EventClass::Logged && key.is_some_and(|key| !key.is_empty()) {
         return Err(Refusal::invalid("key is allowed only for logged events"));
     }
-    let max = limits::KEY_BYTES_MAX;
-    match key.len() {
-        bytes if bytes > max => Err(Refusal::invalid(format!(
-            "key must have at most {max} bytes"
-        ))),
-        _ => Ok(()),
-    }
+    messages::check_key(key)
 }

@@ -13,7 +13,7 @@ use roomcast_state::Event;
 use roomcast_state::queries::{ListedSocket, RoomNames, RoomSizes};
 use roomcast_types::limits;
 
-use super::{Operations, check_lengths, check_names, to_refusal};
+use super::{Operations, to_refusal};
 use crate::api::messages;
 use crate::socketio::{HistoryFrom, HistoryQuery, Io, Refusal};
 
@@ -37,7 +37,8 @@ impl Operations {
     ) -> Result<FetchSocketsResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let target = messages::target(request.target)?;
-        check_names(&io, &target)?;
+        io.check_target(&target)?;
+        messages::check_name("search", &request.search)?;
         let after = after_socket(&request.after)?;
         let limit = messages::limit(request.limit, limits::SOCKETS_PAGE_MAX)?;
         let query = io.publish(target).page_query(request.search, after, limit);
@@ -61,7 +62,7 @@ impl Operations {
     ) -> Result<MembersResponse, Refusal> {
         let io = self.io(request.namespace)?;
         let room = messages::room(request.room)?;
-        check_lengths(&io, [&room].into_iter())?;
+        io.check_room_names([&room])?;
         let after = after_socket(&request.after)?;
         let limit = match request.limit {
             Some(0) => 0,
@@ -129,7 +130,7 @@ impl Operations {
         }
         let io = self.io(request.namespace)?;
         let room = messages::room(request.room)?;
-        check_lengths(&io, [&room].into_iter())?;
+        io.check_room_names([&room])?;
         let limit = messages::limit(request.limit, limits::HISTORY_PAGE_MAX)?;
         let from = match request.from {
             None => HistoryFrom::Oldest,
@@ -182,6 +183,8 @@ impl Operations {
 
 /// The query reads one room more than the page has, which shows whether another page follows.
 fn rooms_query(io: &Io, request: &RoomsRequest) -> Result<RoomNames, Refusal> {
+    messages::check_name("search", &request.search)?;
+    messages::check_name("after", &request.after)?;
     Ok(RoomNames {
         namespace: io.namespace().into(),
         search: request.search.clone(),

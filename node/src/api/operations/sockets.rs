@@ -6,7 +6,7 @@ use roomcast_proto::api::{
     SetDataRequest, SocketsJoinRequest, SocketsLeaveRequest, Target,
 };
 
-use super::{Operations, check_lengths, check_names, to_refusal};
+use super::{Operations, to_refusal};
 use crate::api::messages;
 use crate::socketio::{Broadcast, Io, Operation, OperationError, Refusal, replay_request};
 
@@ -27,7 +27,7 @@ impl Operations {
     ) -> Result<OperationResponse, Refusal> {
         let (io, sockets) = self.selected(request.namespace, request.target)?;
         let rooms = messages::names(request.rooms)?;
-        check_lengths(&io, rooms.iter())?;
+        io.check_room_names(&rooms)?;
         let replay = replay_request(request.after.as_deref())?;
         done(
             &io,
@@ -44,7 +44,7 @@ impl Operations {
     ) -> Result<OperationResponse, Refusal> {
         let (io, sockets) = self.selected(request.namespace, request.target)?;
         let rooms = messages::names(request.rooms)?;
-        check_lengths(&io, rooms.iter())?;
+        io.check_room_names(&rooms)?;
         done(&io, sockets.sockets_leave(rooms), LEAVE_INVALID).await
     }
 
@@ -96,7 +96,7 @@ impl Operations {
     ) -> Result<(Io, Broadcast), Refusal> {
         let io = self.io(namespace)?;
         let target = messages::target(target)?;
-        check_names(&io, &target)?;
+        io.check_target(&target)?;
         let sockets = io.publish(target);
         Ok((io, sockets))
     }

@@ -41,6 +41,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
+use crate::parse_limits::check_name;
+
 /// The maximum token size. A larger token is rejected before parsing. Tokens with very many roles
 /// have about 10,000 bytes.
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
@@ -207,12 +209,19 @@ impl<'a> UnverifiedToken<'a> {
         matches!(self.algorithm, Algorithm::Hmac(_))
     }
 
-    /// Validates the identity, the times and the audience.
+    /// Validates the identity, the ID, the times and the audience.
     ///
     /// This runs before the signature is verified, because it is cheaper, and so that an expired
     /// token is reported as expired even after its key has been removed.
     pub(crate) fn check(&self, expected: &[Expected], now_s: u64) -> Result<(), InvalidToken> {
         self.check_identity()?;
+        let token_id = self.claims.all().get("jti").and_then(Value::as_str);
+        check_name(
+            "its `jti`",
+            token_id.unwrap_or_default(),
+            limits::NAME_BYTES_MAX,
+        )
+        .map_err(InvalidToken::invalid)?;
         Times::read(&self.claims)?.check(now_s)?;
         Expected::check(expected, &self.claims)
     }

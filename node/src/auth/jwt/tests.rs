@@ -199,6 +199,10 @@ fn a_rejection_gives_the_reason_without_revealing_the_token() {
             json!({ "sub": "s".repeat(257) }),
             "its `sub` has more than 256 bytes",
         ),
+        (
+            json!({ "jti": "j".repeat(1025) }),
+            "its `jti` must have at most 1024 bytes",
+        ),
         (json!({ "iss": ["a"] }), "its `iss` is not a string"),
         (json!({ "jti": [7] }), "its `jti` is not a string"),
         (

@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use roomcast_engine::{Handshake, header_text};
 use roomcast_proto::engineio::base64;
-use roomcast_proto::socketio::{plain, tree};
+use roomcast_proto::socketio::{args, plain, tree};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::value::RawValue;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Map, Value};
 
 use super::response::Contents;
@@ -271,7 +271,8 @@ pub(super) struct EventResponse {
     #[cfg_attr(test, schemars(with = "Vec<OperationFields>"))]
     pub(super) operations: Vec<SocketOperation>,
     /// The arguments of the acknowledgement. If absent, none is sent.
-    pub(super) answer: Option<Vec<Box<RawValue>>>,
+    #[cfg_attr(test, schemars(with = "Option<Vec<Box<RawValue>>>"))]
+    pub(super) answer: Option<ArgumentList>,
     /// Rejects the event.
     pub(super) error: Option<EventError>,
     #[serde(rename = "identity")]
@@ -292,6 +293,27 @@ pub(super) struct EventResponse {
 }
 
 impl Contents for EventResponse {}
+
+/// The JSON array of an event or an acknowledgement. It stays one text, however long it is.
+#[derive(Debug)]
+pub(super) struct ArgumentList(pub(super) Bytes);
+
+impl Default for ArgumentList {
+    fn default() -> Self {
+        Self(Bytes::from_static(b"[]"))
+    }
+}
+
+impl<'de> Deserialize<'de> for ArgumentList {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let json = Box::<str>::from(Box::<RawValue>::deserialize(from)?);
+        if !json.starts_with('[') {
+            return Err(D::Error::custom("the arguments are not an array"));
+        }
+        let parts = args::split(&json.into_string().into()).map_err(D::Error::custom)?;
+        Ok(Self(args::join(&parts)))
+    }
+}
 
 /// Skips the entries `null` and `[]`, which is PHP's empty object.
 fn operations<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<SocketOperation>, D::Error> {
@@ -320,7 +342,8 @@ pub(super) enum SocketOperation {
     Join(Vec<String>, Option<String>),
     Leave(Vec<String>),
     Emit(Emit),
-    SetData(Value),
+    /// The data stays text, because the trees of many operations could be huge.
+    SetData(Box<RawValue>),
     /// The client has handled all events up to this offset.
     Acknowledge(String),
     /// Disconnects the socket and skips later operations. `true` also closes the connection.
@@ -373,7 +396,7 @@ impl TryFrom<OperationFields> for SocketOperation {
 
     fn try_from(named: OperationFields) -> Result<Self, Self::Error> {
         let (no_data, data) = match named.set_data {
-            Some(Value::Null) => (Some(Self::SetData(Value::Null)), None),
+            Some(Value::Null) => (Some(Self::SetData(RawValue::NULL.to_owned())), None),
             data => (None, data),
         };
         if named.after.as_ref().is_some_and(|at| !at.is_empty()) && named.join.is_none() {
@@ -383,7 +406,7 @@ impl TryFrom<OperationFields> for SocketOperation {
             named.join.map(|rooms| Self::Join(rooms, named.after)),
             named.leave.map(Self::Leave),
             named.emit.map(Self::Emit),
-            data.map(Self::SetData),
+            data.map(|data| Self::SetData(to_raw_value(&data).expect("a tree is JSON"))),
             named.acknowledge.map(Self::Acknowledge),
             named.disconnect.map(Self::Disconnect),
         ];
@@ -414,7 +437,8 @@ pub(super) struct Emit {
     #[serde(deserialize_with = "required_name")]
     pub(super) event: String,
     #[serde(default, deserialize_with = "optional")]
-    pub(super) args: Vec<Box<RawValue>>,
+    #[cfg_attr(test, schemars(with = "Vec<Box<RawValue>>"))]
+    pub(super) args: ArgumentList,
     /// Base64, for the placeholders in `args`.
     #[serde(default, deserialize_with = "attachments")]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
@@ -446,7 +470,7 @@ mod tests {
         let SocketOperation::Emit(emit) = &event_response.operations[1] else {
             panic!("{event_response:?}");
         };
-        assert!(emit.rooms.is_none() && emit.args[1].get() == r#""x""#);
+        assert!(emit.rooms.is_none() && emit.args.0 == r#"[1,"x"]"#);
         assert!(
             serde_json::from_str::<EventResponse>("{}")
                 .unwrap()
@@ -484,13 +508,13 @@ mod tests {
         let [
             SocketOperation::Join(rooms, None),
             SocketOperation::Nothing,
-            SocketOperation::SetData(Value::Null),
+            SocketOperation::SetData(data),
             SocketOperation::Emit(emit),
         ] = &event_response.operations[..]
         else {
             panic!("{event_response:?}");
         };
-        assert!(rooms.len() == 1 && emit.args.is_empty() && !emit.volatile);
+        assert!(rooms.len() == 1 && data.get() == "null" && emit.args.0 == "[]" && !emit.volatile);
         let two = r#"{"operations":[{"join":["a"],"leave":["b"]}]}"#;
         let wrong = serde_json::from_str::<EventResponse>(two).unwrap_err();
         assert!(wrong.to_string().contains("expected: one"), "{wrong}");

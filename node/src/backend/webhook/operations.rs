@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use roomcast_proto::api;
-use serde_json::value::RawValue;
 
 use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
@@ -22,7 +21,7 @@ pub(super) async fn run_and_ack(
         roomcast_platform::metrics::refusals("application").increment(1);
         return Ok(Some(error_ack(&code, &message)));
     }
-    Ok(event_response.answer.map(|args| array(&args).into()))
+    Ok(event_response.answer.map(|args| args.0))
 }
 
 /// Submits all operations in order, then waits for each. Returns the first error.
@@ -42,7 +41,8 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
                 break;
             }
             _ if validity.is_err() => continue,
-            SocketOperation::Join(rooms, after) => replay_request(after.as_deref())
+            SocketOperation::Join(rooms, after) => (socket.io().check_room_names(&rooms))
+                .and_then(|()| replay_request(after.as_deref()))
                 .map(|replay| Some(socket.join(rooms).replaying(replay))),
             SocketOperation::SetData(data) => Ok(Some(socket.set_data(data))),
             // The log would reject a logged event, but a volatile one bypasses it.
@@ -107,9 +107,11 @@ fn prepare(socket: &Socket, emit: Emit) -> Result<PreparedEmit, Refusal> {
             except: except.unwrap_or_default(),
         },
     };
+    socket.io().check_target(&target)?;
+    messages::check_key(emit.key.as_deref())?;
     let event = messages::payload(Some(api::Event {
         name: emit.event,
-        args: array(&emit.args),
+        args: String::from_utf8_lossy(&emit.args.0).into_owned(),
         attachments: emit.attachments,
     }))?;
     if emit.volatile {
@@ -125,10 +127,4 @@ fn prepare(socket: &Socket, emit: Emit) -> Result<PreparedEmit, Refusal> {
         event: event.json,
         attachments: event.attachments,
     })
-}
-
-/// Joins arguments into a JSON array.
-fn array(args: &[Box<RawValue>]) -> String {
-    let parts: Vec<&str> = args.iter().map(|arg| arg.get()).collect();
-    format!("[{}]", parts.join(","))
 }

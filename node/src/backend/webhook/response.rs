@@ -4,10 +4,14 @@
 //! counts as an empty response. Neither admits a client, because an early return and a catch-all
 //! route respond like that too.
 
+use roomcast_platform::printable;
 use roomcast_proto::socketio::{plain, tree};
+use roomcast_types::limits;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+use crate::parse_limits;
 
 /// Some editors add this to a source file, and the application then prints it before its output.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
@@ -59,10 +63,11 @@ fn parse<T: Contents>(body: &[u8]) -> Result<ResponseBody<T>, String> {
             false => Err("the body is neither a JSON object nor a receipt such as OK".to_owned()),
         };
     }
+    parse_limits::check_json(body, limits::REQUEST_ITEMS_MAX)?;
     match serde_json::from_slice(body).or_else(|_| plain::read(body)) {
         Ok(contents) => Ok(ResponseBody::Contents(contents)),
         Err(_) if is_receipt_object(body) => Ok(ResponseBody::Receipt),
-        Err(error) => Err(error.to_string()),
+        Err(error) => Err(printable::shortened(error.to_string().into()).into_owned()),
     }
 }
 
@@ -187,6 +192,27 @@ mod tests {
             assert!(read::<ConnectResponse>(page.as_bytes()).is_err(), "{page}");
             assert!(read::<EventResponse>(page.as_bytes()).is_err(), "{page}");
         }
+    }
+
+    #[test]
+    fn all_lists_of_a_response_share_one_budget() {
+        let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
+        let read = |operation: &str, count| {
+            let body = format!(r#"{{"operations":{}}}"#, list(operation, count));
+            assert!(body.len() < limits::WEBHOOK_ANSWER_BYTES_MAX);
+            read::<EventResponse>(body.as_bytes()).map(drop)
+        };
+        let join = format!(r#"{{"join":{}}}"#, list("1", 1000));
+        for (operation, fitting, excess) in [("{}", 10_000, 300_000), (&join, 200, 300)] {
+            read(operation, fitting).unwrap();
+            assert!(read(operation, excess).unwrap_err().contains("items"));
+        }
+        let emit = |args| format!(r#"{{"emit":{{"event":"e","args":{args}}}}}"#);
+        read(&emit(list(&list("1", 400_000), 1)), 1).unwrap();
+        let error = read(&emit(list("1", 400_000)), 1).unwrap_err();
+        assert!(error.contains("4096 arguments"), "{error}");
+        let error = read(&format!("{:?}", "x".repeat(100_000)), 1).unwrap_err();
+        assert!(error.len() <= limits::ERROR_MESSAGE_BYTES_MAX);
     }
 
     #[test]

@@ -13,7 +13,9 @@ use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde_json::Value;
 
+use crate::parse_limits;
 use crate::socketio::emit::broadcast::Broadcast;
+use crate::socketio::emit::target::Target;
 use crate::socketio::io::Io;
 use crate::socketio::operation::{self, OperationError};
 use crate::socketio::refusal::Refusal;
@@ -126,9 +128,19 @@ impl Io {
         self.group().event_bytes_max()
     }
 
-    /// Returns the maximum length of a room name, in bytes.
-    pub(crate) fn room_name_bytes_max(&self) -> usize {
-        self.group()
-            .with_settings(|settings| settings.room_name_bytes_max as usize)
+    /// Rejects a room name that is too long, before it reaches the log or another node.
+    pub(crate) fn check_room_names<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> Result<(), Refusal> {
+        let max = self.group().with_settings(|it| it.room_name_bytes_max);
+        let check = |name: &String| parse_limits::check_name("a room name", name, max as usize);
+        let checked = names.into_iter().try_for_each(check);
+        checked.map_err(Refusal::invalid)
+    }
+
+    /// Checks the room names of a target.
+    pub(crate) fn check_target(&self, target: &Target) -> Result<(), Refusal> {
+        self.check_room_names(target.rooms.names().iter().chain(&target.except))
     }
 }

@@ -16,6 +16,7 @@ mod insight;
 mod members;
 mod memory;
 mod namespaces;
+mod parsing;
 mod restarts;
 mod users;
 pub use admission::*;
@@ -29,6 +30,7 @@ pub use insight::*;
 pub use members::*;
 pub use memory::*;
 pub use namespaces::*;
+pub use parsing::*;
 pub use restarts::*;
 pub use users::*;
 
@@ -329,7 +331,7 @@ pub const SOCKET_EVENTS_QUEUED_MAX: usize = 256;
 /// Bytes of those events, with the same policy. The count alone would allow a quarter of a gigabyte
 /// per client.
 pub const SOCKET_EVENT_BYTES_QUEUED_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of an identity that a client claims in development mode.
+/// Bytes of an identity. A token, a handler or a request that names a longer one is rejected.
 pub const IDENTITY_BYTES_MAX: usize = 256;
 /// The default of `jwt_lifetime_max`, and thus the time for which a token revocation is stored. It
 /// exceeds the usual lifetime of a token.

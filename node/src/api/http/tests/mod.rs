@@ -5,6 +5,7 @@ mod document;
 mod http2;
 mod namespaces;
 mod new_documents;
+mod parse_limits;
 pub(super) mod schemas;
 mod scopes;
 

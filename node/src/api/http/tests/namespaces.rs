@@ -29,14 +29,14 @@ const TOKENS: &str = "ops all ops-0123456789abcdef\n\
     acme all,/acme acme-0123456789abcdef\n\
     shop all,/shop-* shop-0123456789abcdef";
 
-struct Port {
-    node: Node,
-    router: Router,
+pub(super) struct Port {
+    pub(super) node: Node,
+    pub(super) router: Router,
     live: LiveDocument,
 }
 
 impl Port {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let node = Node::start_with_groups(Namespaces::closed(), 2).await;
         let operations = Arc::new(Operations::default());
         operations.unlock(Io::new(Arc::clone(&node.cluster), "/".into()));
@@ -46,7 +46,7 @@ impl Port {
         Self { node, router, live }
     }
 
-    async fn send(&self, token: &str, uri: &str, kind: &str, body: Vec<u8>) -> Response {
+    pub(super) async fn send(&self, token: &str, uri: &str, kind: &str, body: Vec<u8>) -> Response {
         let request = Request::builder()
             .uri(uri)
             .method(method(uri.split('?').next().unwrap()))
@@ -56,7 +56,7 @@ impl Port {
         self.router.clone().oneshot(request).await.unwrap()
     }
 
-    async fn grpc(&self, token: &str, path: &str, message: &[u8]) -> Response {
+    pub(super) async fn grpc(&self, token: &str, path: &str, message: &[u8]) -> Response {
         let length = (message.len() as u32).to_be_bytes();
         self.send(
             token,
@@ -67,14 +67,14 @@ impl Port {
         .await
     }
 
-    async fn http(&self, token: &str, route: &str, body: &Value) -> (u16, Value) {
+    pub(super) async fn http(&self, token: &str, route: &str, body: &Value) -> (u16, Value) {
         let (uri, body) = (format!("/v1/{route}"), body.to_string().into_bytes());
         let response = self.send(token, &uri, "json", body).await;
         let status = response.status().as_u16();
         (status, serde_json::from_str(&text(response).await).unwrap())
     }
 
-    async fn get(&self, token: &str, route: &str) -> (u16, Value) {
+    pub(super) async fn get(&self, token: &str, route: &str) -> (u16, Value) {
         self.http(token, route, &Value::Null).await
     }
 
@@ -100,14 +100,14 @@ fn naming(namespace: &str) -> Vec<u8> {
     request.encode_to_vec()
 }
 
-fn code(response: &Response) -> &str {
+pub(super) fn code(response: &Response) -> &str {
     response
         .headers()
         .get("roomcast-code")
         .map_or("", |it| it.to_str().unwrap())
 }
 
-async fn text(response: Response) -> String {
+pub(super) async fn text(response: Response) -> String {
     let body = timeout(
         Duration::from_secs(30),
         to_bytes(response.into_body(), usize::MAX),

@@ -88,7 +88,8 @@ pub(super) const ONLY_WE_REJECT: &[Difference] = &[
     ("a list of issuers", |it| it.claims["iss"].is_array()),
     ("a `jti` that cannot be revoked", |it| {
         let id = &it.claims["jti"];
-        !(id.is_null() || id.is_string() || is_integer(id))
+        let is_short = |id: &str| id.len() <= roomcast_types::limits::NAME_BYTES_MAX;
+        !(id.is_null() || id.as_str().is_some_and(is_short) || is_integer(id))
     }),
     ("an invalid or future `iat`", |it| {
         !it.claims["iat"].is_null() && it.seconds("iat").is_none_or(|s| s > it.now_s + 30)
