@@ -90,8 +90,17 @@ groups:
           severity: warning
         annotations:
           summary: "node {{ $labels.peer }} does not respond"
-          description: "check the node's server log and restart it; if its disk is lost, replace it with a new node; see docs/guides/cluster.md#members"
+          description: "if the node is running, check its server log and the network to it; otherwise start it, or replace it if its disk is lost; see docs/guides/cluster.md#members"
           manual: "guides/cluster.md#members"
+      - alert: RoomcastLinkBroken
+        expr: "max by (cluster, namespace, job) (roomcast_broken_links > 0)"
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a link between two running nodes is broken: another member carries their traffic"
+          description: "repair the network or the firewall between the two nodes, and keep all members running until then; see docs/guides/monitoring.md#broken-links"
+          manual: "guides/monitoring.md#broken-links"
       - alert: RoomcastDiskInDoubt
         expr: "roomcast_disk_in_doubt > 0"
         for: 5m

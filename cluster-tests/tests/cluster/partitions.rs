@@ -9,12 +9,15 @@ use roomcast_cluster_tests::cluster::ClusterSpec;
 use roomcast_cluster_tests::fixture::Fixture;
 use roomcast_cluster_tests::mesh::Mesh;
 use roomcast_cluster_tests::publisher::PublishSpec;
-use roomcast_cluster_tests::replicas;
 use roomcast_cluster_tests::subscriber::Subscriber;
+use roomcast_cluster_tests::{http, replicas};
 use roomcast_testkit::proxy::Route;
+use roomcast_testkit::wait::{ensure, eventually};
+use serde_json::Value;
 use tokio::time::sleep;
 
 const LATER: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(200);
 /// An isolated node notices the partition within this time. Shorter than the default.
 const LEASE: Duration = Duration::from_secs(3);
 /// More publishes than a publisher has in flight, so the last one was sent after the cut.
@@ -27,13 +30,19 @@ const FLAP: Duration = Duration::from_secs(1);
 /// pairs of caller and callee that are cut.
 type Shape<'a> = (&'a str, &'a [usize], &'a [(usize, usize)]);
 
-const OF_THREE: [Shape; 7] = [
+const OF_THREE: [Shape; 5] = [
     ("the leader alone", &[0], &[(0, 1), (0, 2), (1, 0), (2, 0)]),
     ("a leader that cannot call", &[0], &[(0, 1), (0, 2)]),
     ("a leader that cannot be called", &[0], &[(1, 0), (2, 0)]),
     ("a follower that cannot call", &[1], &[(1, 0), (1, 2)]),
     ("a follower that cannot be called", &[1], &[(0, 1), (2, 1)]),
-    ("a follower without its leader", &[1], &[(0, 1), (1, 0)]),
+];
+
+/// Single links, whose failure costs no node.
+const LINKS: [Shape; 4] = [
+    ("a follower without its leader", &[], &[(0, 1), (1, 0)]),
+    ("a leader that cannot call one follower", &[], &[(0, 1)]),
+    ("a follower that cannot call its leader", &[], &[(1, 0)]),
     ("followers without each other", &[], &[(1, 2), (2, 1)]),
 ];
 
@@ -129,9 +138,6 @@ impl Parted {
         }
         self.wait_published(&lost).await;
         let published = began.elapsed();
-        if lost.is_empty() {
-            sleep(LEASE.saturating_sub(published)).await;
-        }
         for (subscriber, _) in self.homes().filter(|(_, home)| lost.contains(home)) {
             while subscriber.proxy.upstream() != refuge {
                 let state = subscriber.client.state();
@@ -154,6 +160,47 @@ impl Parted {
             "{title}: publishes go on after {published:.1?}, all subscribers are served after \
              {served:.1?}; whole {whole:.1?} after the heal"
         );
+    }
+
+    /// Breaks one link, then repairs it. In between, every node must serve its own clients, and
+    /// must blame the link instead of a node.
+    async fn bypass(&mut self, (title, _, cut): Shape<'_>) {
+        self.settle().await;
+        let nodes = self.leader_first().await;
+        let cut = Vec::from_iter(cut.iter().map(|(from, to)| (nodes[*from], nodes[*to])));
+        for (from, to) in &cut {
+            self.mesh.cut(*from, *to);
+        }
+        self.wait_reported(title, &cut).await;
+        self.fixture.cluster.wait_all_ready().await.unwrap();
+        self.settle().await;
+        self.mesh.heal();
+        self.wait_reported(title, &[]).await;
+    }
+
+    /// Waits until every node reports exactly these links as broken, and no node as down.
+    async fn wait_reported(&self, title: &str, links: &[(usize, usize)]) {
+        let cluster = &self.fixture.cluster;
+        for node in 0..cluster.nodes.len() {
+            eventually(LATER, POLL, || async {
+                let response = http::get(cluster.addrs[node].api, "/v1/problems").await;
+                let text = response.map_err(|error| error.to_string())?.body;
+                let report: Value = serde_json::from_str(&text).unwrap();
+                let mut problems = report["problems"].as_array().unwrap().iter();
+                let is_named = |(from, to): &(usize, usize)| {
+                    text.contains(&format!(
+                        "node {} cannot connect to node {}",
+                        from + 1,
+                        to + 1
+                    ))
+                };
+                let is_truthful = links.iter().all(is_named)
+                    && text.matches("cannot connect to node").count() == links.len()
+                    && !problems.any(|problem| problem["name"] == "PeerDown");
+                ensure(is_truthful, format!("{title}: {text}"))
+            })
+            .await;
+        }
     }
 
     /// Partitions and heals the network repeatedly, too fast for the cluster to settle.
@@ -208,4 +255,16 @@ async fn clients_move_to_the_majority_when_two_of_five_nodes_are_partitioned() {
         .collect();
     parted.survive(("two of five", &[0, 1], &cut)).await;
     parted.finish("two of five").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js packages"]
+async fn every_node_serves_while_one_link_is_broken() {
+    for (nodes, links) in [(3, &LINKS[..]), (5, &LINKS[..1])] {
+        let mut parted = Parted::open(nodes).await;
+        for link in links {
+            parted.bypass(*link).await;
+        }
+        parted.finish("one broken link").await;
+    }
 }

@@ -69,6 +69,11 @@ pub(super) fn other_cluster(evidence: &Evidence<'_>) -> Vec<String> {
     evidence.reason(evidence.cluster.consensus().other_cluster())
 }
 
+pub(super) fn broken_links(Evidence { node, cluster, .. }: &Evidence<'_>) -> Vec<String> {
+    let links = cluster.consensus().peers().broken_links();
+    links.iter().map(|link| node.as_subject_of(link)).collect()
+}
+
 pub(super) fn pending_change(evidence: &Evidence<'_>) -> Vec<String> {
     Vec::from_iter(evidence.cluster.consensus().pending_change())
 }

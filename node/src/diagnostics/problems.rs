@@ -274,6 +274,7 @@ mod tests {
                 "roomcast_membership_change_pending 3",
                 "MembershipChangePending",
             ),
+            ("roomcast_broken_links 1", "LinkBroken"),
             ("roomcast_gateways_lost 1", "GatewayDown"),
             ("roomcast_events_hidden 5", hidden_events::RULE),
             ("roomcast_grace_periods 1", ""),

@@ -60,6 +60,7 @@ fn process() {
 /// Updates the health metrics. Diagnostics also calls this, so that it never reports stale values.
 pub(crate) fn sample_health(cluster: &Cluster, documents: &Documents, serves_clients: bool) {
     voters(cluster);
+    metrics::broken_links().set(cluster.consensus().peers().broken_links().len() as f64);
     super::configuration::sample(documents);
     super::service::sample(cluster, documents, serves_clients);
     let mut groups = cluster.groups().iter();

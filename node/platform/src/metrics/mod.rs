@@ -309,6 +309,8 @@ metrics_table! {
         "1 while this node is the leader, by group";
     Gauge peer_up(peer) "roomcast_peer_up"
         "1 while a member responds to this node and 0 otherwise, by its node ID";
+    Gauge broken_links() "roomcast_broken_links"
+        "Nodes to which this node cannot connect directly, and which it reaches through a member";
     Gauge peer_round_trip_seconds(peer) "roomcast_peer_round_trip_seconds"
         "Round-trip time to a member in seconds (the shortest of the last three), by its node ID; \
          NaN while the member does not respond";

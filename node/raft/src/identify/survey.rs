@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::other_cluster;
 use crate::local::LocalNode;
-use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, connect_lazily, peer_client, root_cause};
+use crate::peers::{PeerAddress, Peers, QUERY_TIMEOUT, peer_client, root_cause};
 use crate::rules::PeerResponses;
 
 /// Asks every address that this node can know: its members, its configuration, every address of
@@ -149,7 +149,7 @@ pub(crate) async fn identify_one(
     request: pb::IdentifyRequest,
     limit: Duration,
 ) -> Result<pb::IdentifyResponse, String> {
-    let channel = connect_lazily(address, &peers.tls);
+    let channel = peers.channel_to_address(address);
     let mut client = peer_client(channel.ok_or("the address is not valid")?);
     let response = tokio::time::timeout(limit, client.identify(request)).await;
     match response.map_err(|_| "the request timed out")? {

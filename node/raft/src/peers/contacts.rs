@@ -195,8 +195,9 @@ impl Contacts {
         }
     }
 
-    /// Records the address at which a third node reaches `node`.
-    pub(super) fn record_hint(&self, node: NodeId, address: String) {
+    /// Records the address at which a third node reaches `node`, if this node does not reach it
+    /// directly.
+    pub(super) fn record_hint(&self, node: NodeId, address: String, has_detour: bool) {
         #[cfg(test)]
         if self
             .ignores_hints
@@ -207,7 +208,8 @@ impl Contacts {
         let mut nodes = self.nodes.lock();
         let contact = nodes.entry(node).or_default();
         let fits = contact.candidates.len() < CANDIDATES_MAX && address.len() <= ADDRESS_BYTES_MAX;
-        if fits && contact.failure.is_some() && !contact.candidates.contains(&address) {
+        let is_needed = has_detour || contact.failure.is_some();
+        if fits && is_needed && !contact.candidates.contains(&address) {
             contact.candidates.push(address);
             self.probe_now.notify_one();
         }

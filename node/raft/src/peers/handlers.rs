@@ -18,6 +18,9 @@ pub(crate) type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse,
 /// The chunks of a snapshot for a damaged replica.
 pub(crate) type CopyStream = BoxStream<'static, Result<pb::CopySnapshotResponse, Status>>;
 
+/// The bytes that the target of a tunnel sends.
+pub(super) type TunnelStream = BoxStream<'static, Result<pb::TunnelResponse, Status>>;
+
 /// Handles the Raft RPCs. Except for `on_identify`, the request is verified to come from this
 /// cluster and to be addressed to this node.
 #[async_trait]

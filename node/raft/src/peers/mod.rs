@@ -1,12 +1,16 @@
 //! Node-to-node networking: addresses, outgoing connections and the peer port.
 //!
 //! - `settings`: timeouts and HTTP/2 window sizes.
+//! - `route`: whether the connections to a node are direct, or go through another member.
+//! - `tunnel`: carries a connection through another member.
+//! - `dial`: opens connections.
 //! - `peers`: the address book, the connection pool and request headers.
 //! - `liveness`: ends a node's data connections with its control connection.
 //! - `keepalive`: when the peer port sends pings.
 //! - `heartbeats`: one message for the heartbeats of all groups and the lease renewal.
 //! - `bandwidth`: the rate limit for bulk transfers.
 //! - `contacts`: the reachability and the addresses of other nodes.
+//! - `detours`: the task that leads connections around a broken link.
 //! - `prober`: the task that probes the other members.
 //! - `operator`: the calls of `roomcast apply`, which is not a node.
 //! - `handlers`: the traits that handle incoming RPCs.
@@ -36,16 +40,20 @@
 
 mod settings;
 
+mod dial;
 mod heartbeats;
 mod keepalive;
 mod liveness;
 mod peers;
+mod route;
+mod tunnel;
 
 mod operator;
 
 mod bandwidth;
 
 mod contacts;
+mod detours;
 mod prober;
 
 mod handlers;
@@ -56,6 +64,7 @@ mod port;
 
 pub use contacts::root_cause;
 pub use contacts::{Outside, PeerContact, Waits};
+pub(crate) use dial::{connect_lazily, peer_client};
 pub(crate) use handlers::{AppendStream, CopyStream, RaftHandler, SnapshotStream};
 pub use handlers::{
     BackendStream, BackendsStream, EffectsStream, PeerHandler, PieceStream, ProposeStream,
@@ -64,8 +73,8 @@ pub use handlers::{
 pub(crate) use heartbeats::HeartbeatReceipt;
 pub use operator::OperatorLink;
 pub use peers::PeerAddress;
+pub(crate) use peers::Peers;
 pub use peers::{Class, Directory};
-pub(crate) use peers::{Peers, connect_lazily, peer_client};
 pub(crate) use port::{PeerPort, PortHandle};
 pub(crate) use prober::Prober;
 pub use roomcast_platform::tls::MemberTls;

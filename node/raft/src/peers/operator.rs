@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use super::contacts::root_cause;
-use super::peers::{connect_lazily, peer_client};
+use super::dial::{connect_lazily, peer_client};
 
 /// How long one call allows a bootstrap. The operator repeats the call every second, and an
 /// abandoned command must not create a cluster much later.

@@ -2,40 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use roomcast_platform::cadence::Cadence;
-use roomcast_platform::edge;
 use roomcast_platform::late::Late;
 use roomcast_platform::memory::Memory;
-use roomcast_platform::tls::{MemberStream, MemberTls};
+use roomcast_platform::tls::MemberTls;
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
 use roomcast_types::ids::NodeId;
-use roomcast_types::limits::{NODE_ID_MAX, PEER_MESSAGE_BYTES_MAX};
+use roomcast_types::limits::NODE_ID_MAX;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
-use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
-use tonic::transport::{Channel, Endpoint};
-use tower::{BoxError, Service, ServiceExt, service_fn};
+use tonic::transport::Channel;
 
 use super::bandwidth::Bandwidth;
 use super::contacts::{Contacts, PeerContact, Waits};
+use super::dial::{Dialer, connect_by, peer_client};
 use super::heartbeats::HeartbeatStream;
-use super::liveness::{Liveness, Watched};
+use super::liveness::Liveness;
 use super::operator::Creation;
-use super::settings::{
-    CLIENT_WINDOW_BYTES, CONNECT_TIMEOUT, FAILURE_STALE_AFTER, KEEPALIVE_DATA_INTERVAL,
-    KEEPALIVE_DATA_TIMEOUT, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
-    TLS_CONNECT_TIMEOUT, stream_window_bytes,
-};
+use super::route::Route;
+use super::settings::stream_window_bytes;
 use crate::timings::Timings;
 
 /// The ID and address of a node.
@@ -94,8 +85,10 @@ pub struct Peers {
     pub contacts: Contacts,
     /// Lazily connected channels. A channel is replaced when the node's address changes.
     channels: Mutex<BTreeMap<(NodeId, Class), (String, Channel)>>,
-    /// Notified when the control connection to a node ends.
-    lost: Mutex<BTreeMap<NodeId, Arc<Notify>>>,
+    /// The route to each node that has a channel.
+    routes: Mutex<BTreeMap<NodeId, Arc<Route>>>,
+    /// Notified when a route becomes suspected.
+    pub(super) suspicions: Arc<Notify>,
     /// The heartbeat stream to each member.
     pub(super) heartbeats: Mutex<BTreeMap<NodeId, HeartbeatStream>>,
     /// The instants of this node's heartbeats.
@@ -130,7 +123,8 @@ impl Peers {
             creation: Creation::default(),
             contacts: Contacts::default(),
             channels: Mutex::default(),
-            lost: Mutex::default(),
+            routes: Mutex::default(),
+            suspicions: Arc::default(),
             heartbeats: Mutex::default(),
             cadence: Cadence::new(Timings::regional().heartbeat),
             bulk: Bandwidth::new(bulk_rate),
@@ -321,21 +315,64 @@ impl Peers {
         {
             return Some(channel.clone());
         }
-        let lost = Arc::clone(self.lost.lock().entry(node).or_default());
+        let route = self.route(node);
+        let lost = Arc::clone(&route.lost);
         let liveness = match class {
             Class::Control => Liveness::Control(lost),
             // No node has a control connection to a gateway.
             _ if node > NODE_ID_MAX => Liveness::Alone,
             _ => Liveness::Data(lost),
         };
-        let window = stream_window_bytes(&self.memory);
-        let channel = lazy_channel(&address, &self.tls, liveness, window)?;
+        let dialer = Dialer {
+            address: address.clone(),
+            tls: self.tls.clone(),
+            route,
+            stream_window: stream_window_bytes(&self.memory),
+        };
+        let channel = dialer.channel(liveness)?;
         channels.insert((node, class), (address, channel.clone()));
         if class == Class::Control {
             // The stream would stay at the former address.
             self.heartbeats.lock().remove(&node);
         }
         Some(channel)
+    }
+
+    /// Returns a channel outside the pool. It takes the detour of the node at that address, if any.
+    pub(crate) fn channel_to_address(&self, address: &str) -> Option<Channel> {
+        let detour = self.routes().into_iter().find_map(|(node, route)| {
+            let detour = route.detour()?;
+            (self.address(node)? == address).then_some(detour)
+        });
+        connect_by(address, &self.tls, detour)
+    }
+
+    pub(super) fn route(&self, node: NodeId) -> Arc<Route> {
+        let new = || Arc::new(Route::new(Arc::clone(&self.suspicions)));
+        Arc::clone(self.routes.lock().entry(node).or_insert_with(new))
+    }
+
+    pub(super) fn routes(&self) -> BTreeMap<NodeId, Arc<Route>> {
+        self.routes.lock().clone()
+    }
+
+    pub(super) fn has_detour(&self, node: NodeId) -> bool {
+        let route = self.routes.lock().get(&node).cloned();
+        route.is_some_and(|route| route.detour().is_some())
+    }
+
+    /// Describes each link that this node avoids with a detour. A node that does not respond on
+    /// its detour is omitted, because it may be down.
+    pub fn broken_links(&self) -> Vec<String> {
+        let describe = |(node, route): (NodeId, Arc<Route>)| {
+            let (member, address) = (route.detour()?.member(), self.address(node)?);
+            self.contacts.get(node).failure.is_none().then_some(())?;
+            Some(format!(
+                "this node cannot connect to node {node} at {address}, and reaches it through \
+                 node {member}"
+            ))
+        };
+        self.routes().into_iter().filter_map(describe).collect()
     }
 
     /// Returns a gRPC client that uses [`Self::channel`].
@@ -356,7 +393,7 @@ impl Peers {
         self.channels
             .lock()
             .retain(|(node, _), _| present.contains(node));
-        self.lost.lock().retain(|node, _| present.contains(node));
+        self.routes.lock().retain(|node, _| present.contains(node));
         self.heartbeats
             .lock()
             .retain(|node, _| present.contains(node));
@@ -370,115 +407,11 @@ impl Peers {
     }
 }
 
-/// Creates a channel that connects on first use and reconnects after a failure.
-pub(crate) fn connect_lazily(address: &str, tls: &MemberTls) -> Option<Channel> {
-    lazy_channel(address, tls, Liveness::Alone, STREAM_WINDOW_BYTES)
-}
-
-fn lazy_channel(
-    address: &str,
-    tls: &MemberTls,
-    liveness: Liveness,
-    stream_window: u32,
-) -> Option<Channel> {
-    let endpoint = match Endpoint::from_shared(format!("http://{address}")) {
-        Ok(endpoint) => endpoint,
-        Err(e) => {
-            tracing::error!(address, error = %e, "invalid peer address");
-            return None;
-        }
-    };
-    let (ping_interval, ping_timeout) = match liveness {
-        Liveness::Alone | Liveness::Control(_) => (KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT),
-        Liveness::Data(_) => (KEEPALIVE_DATA_INTERVAL, KEEPALIVE_DATA_TIMEOUT),
-    };
-    let endpoint = endpoint
-        .http2_keep_alive_interval(ping_interval)
-        .keep_alive_timeout(ping_timeout)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(stream_window)
-        .initial_connection_window_size(CLIENT_WINDOW_BYTES);
-    let watch = move |stream| TokioIo::new(Watched::new(stream, liveness));
-    Some(endpoint.connect_with_connector_lazy(connector(tls.clone()).map_response(watch)))
-}
-
-/// Builds the connector of a channel.
-///
-/// A channel stops polling a connection attempt when its request is cancelled, and reports the
-/// attempt's result to the next request. That request may come long after the network has healed,
-/// or after the peer has restarted. Each attempt therefore runs in a task, and a result that no
-/// request has awaited is discarded.
-fn connector(
-    tls: MemberTls,
-) -> impl Service<Uri, Response = MemberStream, Error = BoxError, Future: Send> + Send + 'static {
-    service_fn(move |address: Uri| {
-        let tls = tls.clone();
-        async move {
-            loop {
-                let (address, tls) = (address.clone(), tls.clone());
-                let attempt = async move { (connect(&address, &tls).await, Instant::now()) };
-                match AbortOnDropHandle::new(edge::spawn(attempt)).await? {
-                    (Err(_), failed) if failed.elapsed() > FAILURE_STALE_AFTER => {}
-                    // No ping has checked this connection since.
-                    (Ok(_), opened) if opened.elapsed() > KEEPALIVE_INTERVAL => {}
-                    (connected, _) => return connected,
-                }
-            }
-        }
-    })
-}
-
-async fn connect(address: &Uri, tls: &MemberTls) -> Result<MemberStream, BoxError> {
-    let secured = async {
-        let stream = edge::connector(CONNECT_TIMEOUT).oneshot(address.clone());
-        let stream = stream.await.map_err(io::Error::other)?;
-        tls.connect(stream.into_inner()).await
-    };
-    let secured = timeout(TLS_CONNECT_TIMEOUT, secured).await;
-    Ok(secured.map_err(io::Error::from)??)
-}
-
-/// Creates a gRPC client with the message size limits for peers.
-pub(crate) fn peer_client(channel: Channel) -> PeerClient<Channel> {
-    PeerClient::new(channel)
-        .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX)
-}
-
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
     use tonic::Code;
 
     use super::*;
-
-    #[tokio::test]
-    async fn a_busy_node_has_time_for_its_handshake() {
-        let tls = MemberTls::default();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let mut client = peer_client(connect_lazily(&address, &tls).unwrap());
-        tokio::spawn(async move { client.vote(pb::VoteRequest::default()).await });
-        let (stream, _) = listener.accept().await.unwrap();
-        tokio::time::sleep(CONNECT_TIMEOUT.mul_f32(1.3)).await;
-        tls.accept(stream).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_connection_that_no_request_awaited_is_replaced() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
-        let tls = MemberTls::default();
-        let mut attempt = Box::pin(connector(tls.clone()).oneshot(address.parse().unwrap()));
-        assert!(futures_util::poll!(&mut attempt).is_pending());
-        let accept = async || tls.accept(listener.accept().await?.0).await;
-        // The peer restarts while nothing polls the attempt.
-        drop(accept().await.unwrap());
-        tokio::time::sleep(2 * KEEPALIVE_INTERVAL).await;
-        let (connection, second) = tokio::join!(attempt, timeout(10 * CONNECT_TIMEOUT, accept()));
-        connection.unwrap();
-        assert!(second.is_ok(), "the request got the closed connection");
-    }
 
     #[test]
     fn only_messages_for_this_cluster_and_node_are_accepted() {

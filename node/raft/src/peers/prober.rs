@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use roomcast_platform::files::{DirectoryWrites, SmallFiles};
 use roomcast_proto::peer as pb;
 use roomcast_proto::peer::peer_client::PeerClient;
@@ -19,7 +19,9 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 
 use super::contacts::{FILE_NAME, root_cause};
-use super::peers::{Class, Peers, connect_lazily, peer_client};
+use super::detours;
+use super::dial::{connect_lazily, peer_client};
+use super::peers::{Class, Peers};
 use super::settings::QUERY_TIMEOUT;
 
 /// The interval between probes of each member.
@@ -40,7 +42,13 @@ pub(crate) struct Prober<Members> {
 }
 
 impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
+    /// Probes the members, and maintains the routes to all nodes.
     pub(crate) async fn run(self, stop: CancellationToken) {
+        let routes = stop.run_until_cancelled(detours::run(&self.peers, &self.members));
+        join(self.probe_regularly(&stop), routes).await;
+    }
+
+    async fn probe_regularly(&self, stop: &CancellationToken) {
         let mut due = Instant::now();
         let (mut logged_at, mut known) = (BTreeMap::new(), BTreeSet::new());
         loop {
@@ -79,18 +87,20 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
     }
 
     /// Probes a node at its current address, then at each candidate. Returns whether it has moved.
+    /// A detour must not hide a move, so it does not count as a response at the current address.
     async fn probe(&self, node: NodeId) -> bool {
         let contacts = &self.peers.contacts;
         let client = self.peers.client(node, Class::Control);
         let started = Instant::now();
-        let failure = match self.send_probe(node, client).await {
-            Ok(()) => {
-                contacts.record_round_trip(node, started.elapsed());
-                contacts.record_probe(node, None);
+        let failure = self.send_probe(node, client).await.err();
+        let route = self.peers.route(node);
+        if failure.is_none() {
+            contacts.record_round_trip(node, started.elapsed());
+            contacts.record_probe(node, None);
+            if route.detour().is_none() {
                 return false;
             }
-            Err(failure) => failure,
-        };
+        }
         let before = self.peers.address(node);
         let mut candidates = contacts.get(node).candidates;
         candidates.extend(self.peers.static_addresses(node));
@@ -109,11 +119,14 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
                 let given = self.peers.static_addresses(node);
                 let found = (given.first() != Some(&candidate)).then_some(candidate);
                 contacts.nodes.lock().entry(node).or_default().found = found;
+                detours::change(&self.peers, node, &route, None);
                 contacts.record_probe(node, None);
                 return true;
             }
         }
-        contacts.record_probe(node, Some(failure));
+        if failure.is_some() {
+            contacts.record_probe(node, failure);
+        }
         false
     }
 
@@ -136,7 +149,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
                 let dials = addresses.remove(&self.peers.node_id());
                 contacts.nodes.lock().entry(node).or_default().dials = dials;
                 for (other, address) in addresses {
-                    contacts.record_hint(other, address);
+                    contacts.record_hint(other, address, self.peers.has_detour(other));
                 }
                 Ok(())
             }

@@ -9,10 +9,10 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::{
     AppendStream, BackendStream, BackendsStream, CopyStream, EffectsStream, PieceStream,
-    ProposeStream, SnapshotStream, UpgradeStream,
+    ProposeStream, SnapshotStream, TunnelStream, UpgradeStream,
 };
-use super::heartbeats;
 use super::port::PeerPort;
+use super::{heartbeats, tunnel};
 
 /// Splits a stream into its first message, which carries the header, and the rest.
 async fn split_first<M>(request: Request<Streaming<M>>) -> Result<(M, Streaming<M>), Status> {
@@ -32,6 +32,7 @@ fn prepend<M: Send + 'static>(
 
 #[async_trait]
 impl Peer for PeerPort {
+    type TunnelStream = TunnelStream;
     type AppendStream = AppendStream;
     type HeartbeatsStream = BoxStream<'static, Result<pb::HeartbeatsResponse, Status>>;
     type SnapshotStream = SnapshotStream;
@@ -86,6 +87,16 @@ impl Peer for PeerPort {
         Ok(Response::new(pb::ContactResponse {
             addresses: self.peers.addresses().into_iter().collect(),
         }))
+    }
+
+    async fn tunnel(
+        &self,
+        request: Request<Streaming<pb::TunnelRequest>>,
+    ) -> Result<Response<TunnelStream>, Status> {
+        let (first, rest) = split_first(request).await?;
+        self.peers.check(first.header.as_ref())?;
+        let responses = tunnel::serve(&self.peers, first.target, rest).await;
+        responses.map(Response::new)
     }
 
     async fn append(

@@ -7,6 +7,9 @@ use roomcast_platform::memory::Memory;
 
 /// The TCP connect timeout.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection that takes this long suspects its route. A detour is then ready before the attempt
+/// times out, so the request that waits for it does not fail.
+pub(super) const CONNECT_SLOW_AFTER: Duration = Duration::from_millis(400);
 /// The timeout including TLS. Starting nodes perform many handshakes at once, and a shorter
 /// timeout would make busy nodes repeat them.
 pub(super) const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -16,7 +19,10 @@ pub(super) const FAILURE_STALE_AFTER: Duration = Duration::from_millis(200);
 /// the connection dead permanently. Heartbeats and lease renewals are more frequent, so they make
 /// pings unnecessary on a busy connection.
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// The same for a connection that also ends with the control connection to its node.
+/// A connection suspects its route after this much silence: its ping is then overdue. Waiting for
+/// the ping's timeout would leave a busy node too little of its lease to take a detour.
+pub(super) const SILENCE_SUSPECT_AFTER: Duration = Duration::from_millis(1200);
+/// The ping interval of a connection that also ends with the control connection to its node.
 pub(super) const KEEPALIVE_DATA_INTERVAL: Duration = Duration::from_secs(3);
 /// The server's ping interval. The server only needs to discard abandoned connections, and the
 /// client's pings come first.

@@ -1,4 +1,4 @@
-//! A leader is partitioned and then rejoins.
+//! A leader is partitioned and then rejoins, or loses its link to one follower.
 
 use std::time::Duration;
 
@@ -78,6 +78,38 @@ async fn a_partitioned_leader_rejects_proposals_and_rejoins_as_a_follower() {
         "caught up {:?} after the links came back again",
         healed.elapsed()
     );
+    cluster.assert_equal(0);
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_gets_large_entries_through_the_third_member_while_its_link_is_broken() {
+    let (mut cluster, links) = linked().await;
+    let leader = cluster.lasting_leader(0).await;
+    let follower = (leader + 1) % 3;
+    let broken_links = |slot| cluster.node(slot).consensus.peers().broken_links().len();
+    let partition = |is_cut| {
+        for ends in [(leader, follower), (follower, leader)] {
+            links.0[&ends].partition(is_cut);
+        }
+    };
+
+    partition(true);
+    // Larger than every window and buffer of a tunnel.
+    cluster.propose(0, &"x".repeat(3 << 20)).await;
+    cluster.applied(0, 1).await;
+    until("both ends have a detour", || {
+        [leader, follower].map(broken_links) == [1, 1]
+    })
+    .await;
+
+    partition(false);
+    until("both ends are direct again", || {
+        [leader, follower].map(broken_links) == [0, 0]
+    })
+    .await;
+    cluster.propose(0, "after").await;
+    cluster.applied(0, 2).await;
     cluster.assert_equal(0);
     cluster.kill_all().await;
 }

@@ -45,7 +45,8 @@ pub(super) struct Args {
     /// Refresh every two seconds until interrupted
     #[arg(long, conflicts_with = "json")]
     watch: bool,
-    /// Exit with 1 for an error or a node that is down or not ready, and with 3 for other warnings
+    /// Exit with 1 for an error, a broken link, or a node that is down or not ready, and with 3 for
+    /// other warnings
     #[arg(long, conflicts_with = "watch")]
     check: bool,
 }

@@ -11,8 +11,8 @@ use crate::diagnostics::{Level, NodeHost, NodeName, Problem, Problems};
 /// Exit codes of `status --check`. Code 2 is a usage error.
 const EXIT_ERROR: u8 = 1;
 const EXIT_WARNING: u8 = 3;
-/// These warnings give the exit code of an error, because a script must not stop a further node.
-const NODE_IS_OUT: [&str; 2] = ["PeerDown", "NotReady"];
+/// These warnings give the exit code of an error, because a script must not stop a node now.
+const FORBIDS_STOPS: [&str; 3] = ["PeerDown", "NotReady", "LinkBroken"];
 /// As wide as a label and the space after it.
 const INDENT: &str = "         ";
 
@@ -21,8 +21,8 @@ pub(super) fn exit_code(all: Option<&Problems>) -> u8 {
     let Some(all) = all else {
         return EXIT_ERROR;
     };
-    let is_out = |problem: &Problem| NODE_IS_OUT.contains(&problem.name.as_str());
-    if all.problems.iter().any(is_out) {
+    let forbids_stops = |problem: &Problem| FORBIDS_STOPS.contains(&problem.name.as_str());
+    if all.problems.iter().any(forbids_stops) {
         return EXIT_ERROR;
     }
     match all.problems.iter().map(|problem| problem.level).min() {
@@ -138,7 +138,12 @@ mod tests {
 
     #[test]
     fn a_node_that_is_out_fails_the_check_although_it_is_only_a_warning() {
-        for (name, expected) in [("PeerDown", 1), ("NotReady", 1), ("DiskFilling", 3)] {
+        for (name, expected) in [
+            ("PeerDown", 1),
+            ("NotReady", 1),
+            ("LinkBroken", 1),
+            ("DiskFilling", 3),
+        ] {
             let (_, code) = shown(json!({ "problems": [
                 { "level": "warning", "name": name, "nodes": [1], "what": "", "help": "",
                   "see": "", "details": [] },

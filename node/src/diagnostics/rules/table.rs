@@ -136,12 +136,23 @@ pub(crate) const RULES: &[Rule] = &[
     Rule {
         scope: RuleScope::AnyNode,
         what: "node {peer} does not respond",
-        help: "check the node's server log and restart it; if its disk is lost, replace it with a \
-             new node",
+        help: "if the node is running, check its server log and the network to it; otherwise start \
+             it, or replace it if its disk is lost",
         see: "guides/cluster.md#members",
         minutes: 5,
         effects: &["NoQuorum", "MembershipChangePending", "NoLeader"],
         ..rule("PeerDown", "roomcast_peer_up", Condition::Below(1.0))
+    },
+    Rule {
+        scope: RuleScope::AnyNode,
+        what: "a link between two running nodes is broken: another member carries their traffic",
+        help: "repair the network or the firewall between the two nodes, and keep all members \
+             running until then",
+        see: "guides/monitoring.md#broken-links",
+        minutes: 5,
+        details: details::broken_links,
+        local_effects: &["SlowPeer"],
+        ..rule("LinkBroken", "roomcast_broken_links", Condition::Above(0.0))
     },
     Rule {
         what: "the disk may hold outdated data: this node does not vote until it has caught up",
