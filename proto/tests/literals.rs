@@ -278,11 +278,11 @@ fn close_frame(payload: &[u8]) -> Result<Option<Event>, FrameError> {
 
 #[test]
 fn close_frames_have_a_code_that_may_be_sent_and_a_text() {
-    let closed = Ok(Some(Event::Close));
-    assert_eq!(close_frame(b""), closed);
+    let closed = |code| Ok(Some(Event::Close(code)));
+    assert_eq!(close_frame(b""), closed(None));
     for code in [1000_u16, 1003, 1007, 1014, 3000, 4999] {
         let payload = [&code.to_be_bytes()[..], "gone €".as_bytes()].concat();
-        assert_eq!(close_frame(&payload), closed, "{code}");
+        assert_eq!(close_frame(&payload), closed(Some(code)));
     }
     let refused = Err(FrameError::Violation("close code that is not to be sent"));
     for code in [0_u16, 999, 1004, 1005, 1006, 1015, 2999, 5000, 65_535] {

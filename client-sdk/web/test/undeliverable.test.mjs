@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { io } from "socket.io-client";
 import { becomes, concurrently, follow, range, startFixture, unique, until } from "./fixture.mjs";
 
@@ -102,7 +103,28 @@ concurrently("generated events", () => {
   }
 });
 
-// `maxPayload` stands for any limit that the node cannot know, such as a slow link.
+concurrently("an event that a flaky link can carry", () => {
+  const LARGE = "x".repeat(150_000);
+
+  it("arrives after twenty connections have broken within it", async (t) => {
+    const [{ client, proxy }, room] = [await user(t), unique()];
+    const { log } = await follow(client, room);
+    proxy.budgets.push(...range(0, 20).map(() => 50_000));
+    proxy.cut();
+    await fill(room, [1, LARGE, 2]);
+    await becomes(() => log, [1, LARGE, 2]);
+    assert.deepEqual(proxy.budgets, []);
+  });
+
+  it("is in the history of many rooms after one connection has broken within it", async (t) => {
+    const [{ client, proxy }, rooms] = [await user(t), range(0, 60).map(() => unique())];
+    await cluster.publish(rooms[0], "n", LARGE.slice(0, 20_000), { rooms });
+    proxy.budgets.push(200_000);
+    assert.deepEqual((await follow(client, rooms, { last: 5 })).log, [LARGE.slice(0, 20_000)]);
+  });
+});
+
+// `maxPayload` stands for any limit that the node cannot know.
 concurrently("an event that is too large for its reader", () => {
   const [LIMITED, LARGE] = [{ maxPayload: 100_000 }, "x".repeat(150_000)];
 
@@ -145,6 +167,35 @@ concurrently("an event that is too large for its reader", () => {
     await fill(room, [1, LARGE, ...medium]);
     const { log } = await follow((await user(t, { socket: LIMITED })).client, room, { last: 10 });
     assert.deepEqual(log, ["gap", 1, ...medium]);
+  });
+
+  it("is not blamed on the events of other rooms, which a client requests together each time", async (t) => {
+    const rooms = range(0, 5).map(() => unique());
+    for (const [index, room] of rooms.entries()) await fill(room, [index === 3 ? LARGE : LARGE.slice(0, 20_000)]);
+    const { socket } = await stock(t, rooms[0], LIMITED);
+    let pages;
+    for (let failures = 0; !pages; ) {
+      await until(() => socket.connected);
+      pages = await Promise.all(rooms.map((room) => socket.emitWithAck("history", room))).catch(() => void assert.ok(failures++ < 10, "a page blocks its reader"));
+    }
+    assert.deepEqual(pages.map(({ events }) => events.length), [1, 1, 1, 0, 1]);
+  });
+
+  it("arrives from the history after the limit has ended", async (t) => {
+    const room = unique();
+    const reader = await stock(t, room, LIMITED);
+    const first = reader.socket.id;
+    const { offset } = await cluster.publish(room, "n", LARGE);
+    await until(() => reader.socket.connected && reader.socket.id !== first);
+    assert.deepEqual(await readHistory(reader, room), { offsets: [], complete: false });
+    reader.socket.io.opts.maxPayload = 0;
+    const reconnected = new Promise((resolve) => reader.socket.once("connect", resolve));
+    reader.socket.io.engine.close();
+    await reconnected;
+    for (let reads = 0; !(await readHistory(reader, room)).offsets.includes(offset); reads++) {
+      assert.ok(reads < 120, "the event stays hidden");
+      await sleep(1000);
+    }
   });
 
   it("is a gap on the room's last page after many deletions", async (t) => {

@@ -322,35 +322,18 @@ async fn a_client_that_was_away_for_seconds_gets_everything_it_missed() {
     fixture.finish("away for seconds").await;
 }
 
-/// Cuts all connections eight times, with `pause` after each cut. An event that five broken
-/// connections in a row have failed to deliver counts as undeliverable, so every fourth pause lasts
-/// until all clients have made progress.
-async fn cut_repeatedly(fixture: &Fixture, pause: impl AsyncFn()) {
-    for round in 1..=8 {
-        let mut connects = Vec::new();
-        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
-            subscriber.proxy.route(Route::Only((index / 2 + round) % 3));
-            subscriber.proxy.cut();
-            connects.push(subscriber.client.state().connects);
-        }
-        pause().await;
-        if round % 4 != 0 {
-            continue;
-        }
-        for (subscriber, connects) in fixture.subscribers.iter().zip(connects) {
-            subscriber.wait_resumed(connects, BACK).await;
-            let received = fixture.oracle.received_count(subscriber.number);
-            subscriber.wait_received(received + 1, BACK).await;
-        }
-    }
-}
-
 /// The cuts come faster than clients can recover.
 #[tokio::test]
 #[ignore = "needs Node.js packages"]
 async fn disconnects_during_recovery_lose_no_event() {
     let fixture = busy_fixture(PublishSpec::new("lobby"), &["lobby", "hall"]).await;
-    cut_repeatedly(&fixture, async || fixture.wait_acked(20, LATER).await).await;
+    for round in 0..8 {
+        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
+            subscriber.proxy.route(Route::Only((index / 2 + round) % 3));
+            subscriber.proxy.cut();
+        }
+        fixture.wait_acked(20, LATER).await;
+    }
     fixture.finish("cuts amid reconnecting").await;
 }
 
@@ -365,7 +348,16 @@ async fn an_interrupted_replay_continues_from_the_last_offset() {
         ..PublishSpec::new("lobby")
     };
     let fixture = busy_fixture(spec, &["lobby"]).await;
-    cut_repeatedly(&fixture, async || sleep(Duration::from_millis(350)).await).await;
+    for round in 0..8 {
+        for (index, subscriber) in fixture.subscribers.iter().enumerate() {
+            subscriber.proxy.route(Route::Only((index + round) % 3));
+            subscriber.proxy.cut();
+        }
+        sleep(Duration::from_millis(350)).await;
+    }
+    for subscriber in &fixture.subscribers {
+        subscriber.wait_resumed(1, BACK).await;
+    }
     fixture.finish("cut again and again").await;
 }
 

@@ -55,7 +55,7 @@ pub use socket::encoded::connect_response;
 pub use socket::meta::MetaView;
 pub use socket::parser_limits::{Place, is_too_deep, may_exceed_parser};
 pub use socket::payloads::payload_bytes;
-pub use socket::trials::{Treatment, is_large};
+pub use socket::trials::{Suspect, Treatment};
 pub use socket::unlogged::{Stamped, UnloggedClass};
 pub use socket::{
     ChangedChannels, DisconnectListener, Frozen, Kick, LocalSocket, MARKER_PID_PREFIX,

@@ -13,6 +13,9 @@ pub enum TransportError {
     /// The client sent a close packet or a close frame.
     #[error("closed by the client")]
     ClosedByPeer,
+    /// The client sent a close frame which says that it cannot accept a message.
+    #[error("the client has rejected a message")]
+    RejectedByPeer,
     /// The connection ended without a close packet or close frame.
     #[error("connection ended")]
     Ended,
@@ -55,7 +58,7 @@ impl TransportError {
             Self::Protocol(_) | Self::NotUtf8 => Some("websocket"),
             Self::Packet(_) => Some("engineio"),
             Self::TooLarge => Some("too_large"),
-            Self::ClosedByPeer | Self::Ended | Self::Io(_) => None,
+            Self::ClosedByPeer | Self::RejectedByPeer | Self::Ended | Self::Io(_) => None,
         }
     }
 
@@ -63,7 +66,7 @@ impl TransportError {
     #[must_use]
     pub fn close_reason(&self) -> CloseReason {
         match self {
-            Self::ClosedByPeer => CloseReason::ClientClosed,
+            Self::ClosedByPeer | Self::RejectedByPeer => CloseReason::ClientClosed,
             Self::Ended => CloseReason::TransportClosed,
             Self::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => {
                 CloseReason::Overloaded

@@ -188,6 +188,12 @@ impl Heartbeat {
         matches!(self.phase, Phase::Idle(_)) && !self.is_reversed
     }
 
+    /// Whether less than half of the ping timeout is left for a PONG. The client's own timer can
+    /// expire before the node's.
+    pub(crate) fn is_nearly_overdue(&self, now: Instant) -> bool {
+        matches!(self.phase, Phase::AwaitingPong(at) if at < now + self.ping_timeout / 2)
+    }
+
     /// Brings the next PING forward to now, and returns whether it must be sent. Its PONG keeps the
     /// regular deadline, so that a slow link has as much time as without the early PING.
     pub(crate) fn ping_early(&mut self, now: Instant) -> bool {

@@ -95,6 +95,7 @@ pub use outbox::{Closed, OutboxLimits, PushError};
 pub use polling::{Polling, Upload};
 pub use rate_limit::IntakeLimits;
 pub use registry::{DrainPace, Registry};
+pub use round_trip::{NoPong, TestTurn};
 pub use session::SessionHandle;
 pub use sid::Sid;
 pub use wire::WebSocketConnection;

@@ -25,7 +25,7 @@ use super::frames::Frames;
 use super::handover::Departure;
 use super::outbox::{Closed, Outbox, OutboxLimits, Output, PushError, Urgency};
 use super::polling::PollingLink;
-use super::round_trip::Pings;
+use super::round_trip::{NoPong, Pings};
 use super::sid::Sid;
 
 /// A cloneable handle to a session. Dropping it does not close the session.
@@ -39,7 +39,7 @@ struct Shared {
     /// State shared with polling requests. `None` if the session started on WebSocket.
     link: Option<Box<PollingLink>>,
     lifecycle: Mutex<Lifecycle>,
-    /// Notified when the session is fully closed, and when a requested PING is confirmed.
+    /// Notified when the session is fully closed, a requested PING is confirmed, or a turn ends.
     on_change: Notify,
     pings: Pings,
     /// Whether the client has connected to a namespace, which cancels the connect timeout.
@@ -159,16 +159,36 @@ impl SessionHandle {
         }
         let number = self.0.pings.request();
         self.0.outbox.wake_task();
+        let confirmed = self.unless_closed(|| self.0.pings.is_confirmed(number).then_some(()));
+        confirmed.await.is_some()
+    }
+
+    /// Returns why a PONG can no longer come, or `None` if the session is open.
+    #[must_use]
+    pub fn no_pong(&self) -> Option<NoPong> {
+        match *self.0.lifecycle.lock() {
+            Lifecycle::Open => None,
+            Lifecycle::Closing(reason) | Lifecycle::Closed(reason) => {
+                Some(self.0.pings.explain(reason))
+            }
+        }
+    }
+
+    /// Repeats `attempt` after each change, until it succeeds or the session closes.
+    pub(crate) async fn unless_closed<T>(&self, attempt: impl Fn() -> Option<T>) -> Option<T> {
         loop {
             let mut notified = pin!(self.0.on_change.notified());
             notified.as_mut().enable();
-            if self.0.pings.is_confirmed(number) {
-                return true;
-            } else if self.is_closed() {
-                return false;
+            let result = attempt();
+            if result.is_some() || self.is_closed() {
+                return result;
             }
             notified.await;
         }
+    }
+
+    pub(crate) fn notify_change(&self) {
+        self.0.on_change.notify_waiters();
     }
 
     pub(crate) fn pings(&self) -> &Pings {

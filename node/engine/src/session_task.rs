@@ -118,6 +118,9 @@ impl<S: PacketSource, K: FrameSink> SessionTask<S, K> {
 
     async fn close(&mut self, cause: CloseReason, batch: Batch, heartbeat: &Mutex<Heartbeat>) {
         let handle = &self.handle;
+        if heartbeat.lock().is_nearly_overdue(Instant::now()) {
+            handle.pings().note_timeout();
+        }
         let is_drained = handle.is_draining() && !handle.is_closed();
         // A client that closes first during a drain does so because of the drain.
         let has_left = is_drained && cause.is_client_gone();
@@ -338,6 +341,9 @@ impl<S> Reader<'_, S> {
             debug!(sid = ?handle.sid(), %error, "stopped reading from client");
             if let Some(kind) = error.error_label() {
                 metrics::protocol_errors(kind).increment(1);
+            }
+            if matches!(error, TransportError::RejectedByPeer) {
+                handle.pings().note_rejection();
             }
             error.close_reason()
         })?;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use roomcast_platform::edge;
 use roomcast_proto::socketio::{args, binary};
 use roomcast_types::limits;
 use serde::Deserialize;
@@ -39,8 +38,9 @@ pub(crate) async fn respond(
         Ok(request) => request,
         Err(refusal) => return reply(Some(ack), Err(refusal)),
     };
+    let turn = socket.turn_for_page().await;
     let _permit = socket.history_permit().await;
-    let trials = Mutex::new(Vec::new());
+    let suspect = Mutex::new(None);
     let read_page = || async {
         if socket.local.session.is_closed() {
             // A client that has left may have queued many requests.
@@ -49,14 +49,13 @@ pub(crate) async fn respond(
         let page = socket.read_history(&room, query).await;
         authorize(&room)?;
         let mut page = page?;
-        let begun = socket.fit_page(&room, &mut page);
-        trials.lock().extend(begun);
+        *suspect.lock() = socket.fit_page(&room, &mut page);
         Ok(page_json(socket, &room, &page))
     };
-    ack.send_page(read_page).await;
-    // The handler must not wait, because its queue can keep the PONG from being read.
-    for trial in trials.into_inner() {
-        edge::spawn(trial.finish());
+    if ack.send_page(read_page).await
+        && let Some(suspect) = suspect.into_inner()
+    {
+        socket.try_page(suspect, turn);
     }
 }
 

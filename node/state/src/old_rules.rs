@@ -72,6 +72,8 @@ pub(crate) enum OldRule {
     PrefixesOverwritePatterns,
     /// Acknowledged events leave retention early by default.
     EarlyDropsByDefault,
+    /// A trial has no report after its connection, and a connection without one resets the count.
+    EveryBreakIsEvidence,
 }
 
 impl OldRule {
@@ -96,7 +98,8 @@ impl OldRule {
             | Self::SharedHandlerKeys
             | Self::UnrecoverableSessionsResume
             | Self::PrefixesOverwritePatterns
-            | Self::EarlyDropsByDefault => 11,
+            | Self::EarlyDropsByDefault
+            | Self::EveryBreakIsEvidence => 11,
         }
     }
 }

@@ -17,8 +17,8 @@ pub enum Event {
     Ping(Bytes),
     /// A pong. The server sends no WebSocket pings, so it can be ignored.
     Pong,
-    /// The client's close frame.
-    Close,
+    /// The client's close frame, with its status code.
+    Close(Option<u16>),
 }
 
 /// A fatal error in a connection's frames.
@@ -328,16 +328,17 @@ fn control_event(opcode: Opcode, payload: Bytes) -> Result<Event, FrameError> {
 /// A close frame carries nothing, or a code and a text (RFC 6455, 5.5.1).
 fn close_event(payload: &[u8]) -> Result<Event, FrameError> {
     match payload {
-        [] => Ok(Event::Close),
+        [] => Ok(Event::Close(None)),
         [_] => Err(FrameError::Violation("close frame with half a code")),
         [high, low, reason @ ..] => {
-            if !is_valid_close_code(u16::from_be_bytes([*high, *low])) {
+            let code = u16::from_be_bytes([*high, *low]);
+            if !is_valid_close_code(code) {
                 return Err(FrameError::Violation("close code that is not to be sent"));
             }
             if std::str::from_utf8(reason).is_err() {
                 return Err(FrameError::Violation("close reason is not utf-8"));
             }
-            Ok(Event::Close)
+            Ok(Event::Close(Some(code)))
         }
     }
 }

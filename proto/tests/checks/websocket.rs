@@ -84,7 +84,7 @@ fn ours(bytes: &[u8], limits: Limits, piece: usize) -> Outcome {
             Ok(Some(Event::Binary(bytes))) => messages.push(bytes),
             Ok(Some(Event::Ping(payload))) => assert!(payload.len() <= 125),
             Ok(Some(Event::Pong)) => {}
-            Ok(Some(Event::Close)) => return (messages, End::Closed),
+            Ok(Some(Event::Close(_))) => return (messages, End::Closed),
             Err(FrameError::TooLarge) => return (messages, End::TooLarge),
             Err(FrameError::Violation(_)) => return (messages, End::Violation),
             Ok(None) if rest.is_empty() => return (messages, End::Ended),

@@ -60,6 +60,7 @@ const anyStep = weighted(
   [4, step("reload", { rooms, crashes: oneIn(2), switchesUser: oneIn(4), batch })],
   [4, step("cut")],
   [4, step("mute", { ms: pick(30, 200, 800) })],
+  [2, step("flaky", { budgets: fc.array(fc.integer({ min: 1, max: 100_000 }), { minLength: 2, maxLength: 10 }), batch })],
   [3, step("outage", { ms: pick(100, 1000, 4500), batch })],
   [2, step("outageUnderLoad", { ms: pick(1000, 5000, 5000) })],
   [4, step("loseSession", { batch })],

@@ -106,6 +106,12 @@ const STEPS = {
     await sleep(ms);
     proxy.cut();
   },
+  /** Large events meet a link that breaks at any byte. */
+  flaky(run, { proxy }, { budgets, batch }) {
+    proxy.budgets.push(...budgets);
+    proxy.cut();
+    return run.publish({ ...batch, size: { count: 2, bytes: 70_000 } });
+  },
   outage: (run, tab, { ms, batch }) => offline(tab, () => Promise.all([run.publish(batch), sleep(ms)])),
   outageUnderLoad: (run, tab, { ms }) => underLoad(run, tab, ms, () => sleep(200).then(() => offline(tab, () => sleep(ms)))),
   loseSession: (run, tab, { batch }) => offline(tab, async () => {
@@ -190,9 +196,7 @@ class Run {
 
   publish({ targets, size: { count, bytes } }) {
     if (bytes || count > 500) this.count("batches above a history page");
-    // An event above 64 KiB becomes a gap after two muted connections, which undeliverable.test.mjs tests.
-    const size = bytes && this.program.steps.some(({ name }) => name === "mute") ? 60_000 : bytes;
-    return this.ledger.publish(Array.from({ length: count }, (_, index) => this.#roomsAt(choose(targets, index))), size);
+    return this.ledger.publish(Array.from({ length: count }, (_, index) => this.#roomsAt(choose(targets, index))), bytes);
   }
 
   async execute() {

@@ -42,6 +42,9 @@ export async function startProxy(nodes, ca) {
       from.on("error", () => to.destroy()).on("close", () => to.destroyed && pairs.delete(pair));
       (proxy.roundTripMs ? from.pipe(delayed(proxy.roundTripMs / 2)) : from).pipe(to);
     }
+    let budget = proxy.budgets.shift();
+    // The listener precedes the pipe's, so the chunk is lost.
+    if (budget) upstream.prependListener("data", ({ length }) => (budget -= length) < 0 && [client, upstream].forEach((socket) => socket.destroy()));
     // A client can reuse the connection of an earlier request for its upgrade.
     if (proxy.webSocketFault) client.on("data", (bytes) => /^upgrade: websocket/im.test(bytes) && breakWebSocket(pair, proxy.webSocketFault));
   });
@@ -55,6 +58,8 @@ export async function startProxy(nodes, ca) {
     /** These two apply to new connections. */
     roundTripMs: 0,
     webSocketFault: undefined,
+    /** How many bytes each of the next connections may carry to the client before it breaks. */
+    budgets: [],
     cut: () => pairs.forEach(({ client, upstream }) => [client, upstream].forEach((socket) => socket.destroy())),
     /** Discards what the nodes send on the current connections. Requests still arrive. */
     mute: () => pairs.forEach(({ upstream }) => upstream.unpipe().resume()),

@@ -29,10 +29,6 @@ struct Client {
     /// A connection that the client has stopped reading, to resume on another one.
     abandoned: Option<Link>,
     late_attempt: Option<LateAttempt>,
-    /// The connections since the last event that have responded to a ping.
-    pinged_connections: u32,
-    /// Whether the current connection is one of those.
-    was_pinged: bool,
 }
 
 pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
@@ -51,8 +47,6 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         storm_until: Duration::ZERO,
         abandoned: None,
         late_attempt: None,
-        pinged_connections: 0,
-        was_pinged: false,
     };
     while run.clients.phase.get() != Phase::Leaving && !client.seat.has_vanished.get() {
         let was_calm = run.is_calm.get();
@@ -75,7 +69,6 @@ pub(super) async fn run(run: &'static Run, seat: Rc<Seat>) {
         }
         client.seat.idle_as.take();
         client.session.disconnected();
-        client.was_pinged = false;
         sleep(random_ms(20..400)).await;
     }
     client.session.close();
@@ -144,26 +137,17 @@ impl Client {
                     sleep(2 * SILENCE_MAX).await;
                     return Ok(());
                 }
-                _ if self.drops_in_storm() => return Ok(()),
+                _ if clock::now() < self.storm_until && one_in(4) => return Ok(()),
                 _ => {}
             }
         }
-    }
-
-    /// A client that fails three trials in a row is told of a gap, which the oracle would reject.
-    fn drops_in_storm(&self) -> bool {
-        clock::now() < self.storm_until && self.pinged_connections < 2 && one_in(4)
     }
 
     fn receive(&mut self, link: &Link, text: &str) -> Result<(), String> {
         tracing::debug!(target: "clients", "{} receives {}", self.seat.name, abridged(text));
         match text {
             "1" => return Err("the node closed the connection".to_owned()),
-            "2" => {
-                self.pinged_connections += u32::from(!self.was_pinged);
-                self.was_pinged = true;
-                link.send("3".to_owned());
-            }
+            "2" => link.send("3".to_owned()),
             "6" => {}
             _ => match Packet::parse(text) {
                 Some(packet) if packet.kind == '0' => {
@@ -194,10 +178,7 @@ impl Client {
                 Some(packet) if packet.data[0] == "roomcast:session" => {
                     self.session.announced(&packet)
                 }
-                Some(packet) if packet.kind == '2' => {
-                    (self.pinged_connections, self.was_pinged) = (0, false);
-                    self.session.event(&packet);
-                }
+                Some(packet) if packet.kind == '2' => self.session.event(&packet),
                 Some(packet) if packet.kind == '3' => self.session.acknowledged(link, &packet),
                 _ => fail("protocol", format!("{} received {text}", self.seat.name)),
             },

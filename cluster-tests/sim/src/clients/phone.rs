@@ -120,8 +120,7 @@ impl Phone {
                 _ => {}
             }
             let is_replaying = text.contains(r#""resume":"#) && text.contains(EVENT);
-            // A drop after a ping may count as a failed trial of the next event.
-            if self.is_busy() && text != "2" && one_in(if is_replaying { 8 } else { 25 }) {
+            if self.is_busy() && one_in(if is_replaying { 8 } else { 25 }) {
                 return;
             }
         }

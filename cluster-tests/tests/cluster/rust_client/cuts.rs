@@ -1,9 +1,7 @@
 //! Cuts the connections of a publisher and a receiver at random bytes. Every event must arrive once
 //! and in order. With Roomcast, the receiver also restarts from its store and loses its session.
 //! In half of those rounds, one room has a token, so the order holds only within each room.
-//!
-//! The cuts sometimes hit one event five times, and the node then reports it as undeliverable. Each
-//! such gap excuses one missing event, and these gaps must be rare.
+//! In every third round, some events are large, and most connections break within them.
 //!
 //! The seed chooses the faults, but not the timing. `SEED=7 SEEDS=100` searches further.
 
@@ -28,8 +26,8 @@ use super::support::*;
 const EVENTS: usize = 80;
 /// Rounds mostly wait, so several run at a time.
 const CONCURRENT_ROUNDS: usize = 6;
-/// A search allows this many gaps of undeliverable events per round. The average is about 0.08.
-const DELIVERY_GAPS_MAX: usize = 2;
+/// Above the size that the node suspects of being too large for a link.
+const LARGE_BYTES: usize = 70_000;
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -38,8 +36,6 @@ struct Counts {
     repeated_publishes: usize,
     restarts: usize,
     gaps: usize,
-    /// Gaps in place of an undeliverable event, and sessions that were lost because of one.
-    delivery_gaps: usize,
     replayed_by_join: usize,
 }
 
@@ -60,6 +56,17 @@ impl Round {
 
     fn has_token_room(&self) -> bool {
         self.is_roomcast && self.seed % 6 >= 3
+    }
+
+    /// Each transport gets such rounds.
+    fn has_large_events(&self) -> bool {
+        self.is_roomcast && (self.seed + self.seed / 3).is_multiple_of(3)
+    }
+
+    fn attachment(&self, number: usize) -> Option<String> {
+        let is_large = self.has_large_events() && number.is_multiple_of(10);
+        let width = if is_large { LARGE_BYTES } else { 0 };
+        (number.is_multiple_of(5)).then(|| number.to_string() + &" ".repeat(width))
     }
 
     async fn receiver(&self) -> Receiver {
@@ -85,6 +92,7 @@ impl Round {
     }
 
     async fn run(&self, counts: &Mutex<Counts>) {
+        self.cutter.faults.lock().passes_large = self.has_large_events();
         let mut receiver = self.receiver().await;
         let (publisher, mut own) = ready(self.client().subscribe("/")).await;
         // socket.io recovers a session only if the client has received an event.
@@ -101,9 +109,9 @@ impl Round {
     async fn publish(&self, socket: &Socket) -> usize {
         let (pubsub, mut repeated) = (socket.pubsub(), 0);
         for number in 0..EVENTS {
-            let args = match number % 5 {
-                0 => Args::new().json(number).binary(number.to_string()),
-                _ => Args::new().json(number).json(()),
+            let args = match self.attachment(number) {
+                Some(bytes) => Args::new().json(number).binary(bytes),
+                None => Args::new().json(number).json(()),
             };
             let published = pubsub.publish_with_retry(&self.rooms[number % 2], "n", args);
             repeated += usize::from(published.await.unwrap().is_duplicate);
@@ -119,17 +127,13 @@ impl Round {
         let seed = self.seed;
         let mut rng = StdRng::seed_from_u64(seed);
         let mut due = BTreeSet::from_iter(0..EVENTS);
-        let (mut excused, mut ended_sessions) = (0, 0);
-        while due.len() > excused {
+        let mut ended_sessions = 0;
+        while !due.is_empty() {
             let message = match soon(events.recv()).await.unwrap() {
                 Err(SubscriptionError::Gap(gap))
-                    if matches!(gap.reason.as_str(), "undeliverable" | "dropped") =>
+                    if ended_sessions > 0
+                        && !matches!(gap.reason.as_str(), "undeliverable" | "dropped") =>
                 {
-                    excused += usize::from(gap.reason == "undeliverable");
-                    counts.lock().delivery_gaps += 1;
-                    continue;
-                }
-                Err(SubscriptionError::Gap(_)) if ended_sessions > 0 => {
                     ended_sessions -= 1;
                     counts.lock().gaps += 1;
                     continue;
@@ -140,15 +144,13 @@ impl Round {
             let is_ordered = |earlier: &usize| !self.has_token_room() || earlier % 2 == number % 2;
             let missing = Vec::from_iter(due.range(..number).copied().filter(is_ordered));
             assert!(
-                due.remove(&number) && missing.len() <= excused,
-                "SEED={seed}: {number} is repeated, or {missing:?} missing: {message:?} {events:?}"
+                due.remove(&number) && missing.is_empty(),
+                "SEED={seed}: {number} is repeated, or {missing:?} missing: {events:?}"
             );
-            due.retain(|event| !missing.contains(event));
-            excused -= missing.len();
             let bytes = binary
                 .and_then(|binary| message.attachment(binary))
                 .cloned();
-            assert_eq!(bytes, (number % 5 == 0).then(|| number.to_string().into()));
+            assert!(bytes == self.attachment(number).map(Into::into));
             counts.lock().replayed_by_join +=
                 usize::from(message.offset.as_ref().unwrap().split('.').count() == 5);
             match rng.random_range(0..25) {
@@ -195,7 +197,6 @@ async fn search(upstreams: Vec<SocketAddr>, is_roomcast: bool) -> Counts {
     let counts = counts.into_inner();
     println!("{counts:?}");
     assert!(counts.cuts > 0 && counts.repeated_publishes > 0);
-    assert!(counts.delivery_gaps <= DELIVERY_GAPS_MAX * rounds as usize);
     counts
 }
 

@@ -12,6 +12,8 @@ use roomcast_testkit::proxy::{Proxy, Route, Verdict};
 pub(super) struct Faults {
     /// Bytes count towards a cut only while this is set.
     pub(super) is_cutting: bool,
+    /// Whether a third of the later connections can carry 100 kB.
+    pub(super) passes_large: bool,
     /// Closes every connection that requests a WebSocket.
     pub(super) blocks_websocket: bool,
     /// The number of connections that were cut or blocked.
@@ -51,6 +53,9 @@ impl Cutter {
         proxy.filter(move || {
             // From within the handshake to beyond the largest replay.
             let mut budget = rng.random_range(7.5..14.0_f64).exp2() as usize;
+            if shared.lock().passes_large && rng.random_ratio(2, 3) {
+                budget = rng.random_range(1..200_000);
+            }
             let faults = shared.clone();
             Box::new(move |chunk| faults.lock().inspect(chunk, &mut budget))
         });

@@ -183,6 +183,9 @@ impl<S: SocketHooks> Fanout<S> {
             self.sockets.abandoned(&socket);
             return;
         }
+        if socket.has_failed_trials() {
+            self.sockets.attached_after_failure(&socket);
+        }
         if let (Some(start), false) = (start, is_gated) {
             self.sockets.catch_up(socket, start);
         }

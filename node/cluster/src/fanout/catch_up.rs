@@ -205,7 +205,7 @@ impl CatchUp {
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let view = MetaView::of(&self.socket, &event, own_rooms);
             let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
-            let treatment = caution.examine(session, (&event, event.position), shows_sender)?;
+            let treatment = caution.examine((&event, event.position), shows_sender)?;
             let frames = match (&treatment, view) {
                 (Treatment::Skip, _) => self.socket.gap_notice(own_rooms(), own, own.into()),
                 (_, Some(meta)) => encoded.with_meta(meta, self.socket.recoverable, None),
@@ -256,7 +256,7 @@ impl CatchUp {
                 let own = self.replica.event_offset(at.offset.epoch, event.position);
                 let view = MetaView::of(socket, &event, || rooms);
                 let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
-                let treatment = caution.examine(session, (&event, join), shows_sender)?;
+                let treatment = caution.examine((&event, join), shows_sender)?;
                 let frames = if treatment == Treatment::Skip {
                     let rooms = session.replayed_rooms(join, &event).unwrap_or_default();
                     socket.gap_notice(rooms, own, at)

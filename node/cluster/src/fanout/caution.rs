@@ -6,7 +6,8 @@
 
 use std::sync::{Arc, Weak};
 
-use roomcast_state::{Event, Session};
+use roomcast_engine::TestTurn;
+use roomcast_state::Event;
 use roomcast_types::ids::Position;
 
 use crate::propose::submissions::Submissions;
@@ -16,13 +17,6 @@ use crate::socket::payloads::payload_bytes;
 use crate::socket::trials::{SLOW_LINK_BYTES, Treatment, is_large};
 use crate::socket::{Interrupted, LocalSocket};
 
-/// The trials of a suspect event. One failure proves little, because an unreliable link or a crash
-/// can end any connection.
-const ATTEMPTS_MAX: u32 = 3;
-/// The same for a large event in an ordinary session. Its size explains the failures, and each of
-/// them takes a whole heartbeat.
-const LARGE_ATTEMPTS_MAX: u32 = 1;
-
 /// What one catch-up knows of its client's progress.
 #[derive(Debug)]
 pub(super) struct Caution {
@@ -31,6 +25,9 @@ pub(super) struct Caution {
     has_sent_event: bool,
     /// The payload that was sent after the last round trip. `None` before the first round trip.
     unconfirmed_bytes: Option<usize>,
+    /// Whether the next event is suspect, and waits for the connection's turn.
+    needs_turn: bool,
+    turn: Option<TestTurn>,
     trial: Option<Trial>,
 }
 
@@ -41,6 +38,8 @@ impl Caution {
             submissions,
             has_sent_event: false,
             unconfirmed_bytes: None,
+            needs_turn: false,
+            turn: None,
             trial: None,
         }
     }
@@ -50,25 +49,26 @@ impl Caution {
     /// # Errors
     /// [`Interrupted::Unconfirmed`] if [`Self::confirm`] must come first.
     pub(super) fn examine(
-        &self,
-        session: &Session,
+        &mut self,
         (event, at): (&Event, Position),
         shows_sender: bool,
     ) -> Result<Treatment, Interrupted> {
         let failures = self.socket.failures.as_ref();
         let is_suspect = failures.is_some_and(|failures| at < failures.suspect_before);
-        let attempts_max = match session.manual || session.subscriber().is_some() {
-            _ if !is_suspect || self.has_sent_event && !is_large(event) => 0,
-            false if is_large(event) => LARGE_ATTEMPTS_MAX,
-            _ => ATTEMPTS_MAX,
-        };
+        let needs_trial = is_suspect && (!self.has_sent_event || is_large(event));
         let place = match at == event.position {
             true => Place::InOrder,
             false => Place::Join(at),
         };
-        let treatment = (self.socket).treatment(event, place, shows_sender, attempts_max);
+        let treatment = (self.socket).treatment(event, place, shows_sender, needs_trial);
+        self.needs_turn = matches!(treatment, Treatment::Try(_));
+        if !self.needs_turn {
+            self.turn = None;
+        } else if self.turn.is_none() {
+            self.turn = TestTurn::try_take(&self.socket.session);
+        }
         let needs_confirmation = match treatment {
-            Treatment::Try(_) => self.unconfirmed_bytes != Some(0),
+            Treatment::Try(_) => self.turn.is_none() || self.unconfirmed_bytes != Some(0),
             Treatment::Send => is_suspect && self.unconfirmed_bytes > Some(SLOW_LINK_BYTES),
             Treatment::Skip => false,
         };
@@ -90,14 +90,11 @@ impl Caution {
         if let Some(bytes) = &mut self.unconfirmed_bytes {
             *bytes += payload_bytes(event);
         }
-        let Treatment::Try(operation) = treatment else {
+        let Treatment::Try(suspect) = treatment else {
             return Ok(());
         };
-        self.trial = Some(Trial::begin(
-            &self.socket,
-            self.submissions.clone(),
-            operation,
-        ));
+        let (submissions, turn) = (self.submissions.clone(), self.turn.take());
+        self.trial = Some(Trial::begin(&self.socket, submissions, suspect, turn));
         Err(Interrupted::Unconfirmed)
     }
 
@@ -108,10 +105,13 @@ impl Caution {
     pub(super) async fn confirm(&mut self) -> Result<(), Interrupted> {
         let (socket, trial) = (&self.socket, self.trial.take());
         let confirmed = socket.unless_stopped(async {
-            match trial {
-                Some(trial) => trial.finish().await,
-                None => socket.session.round_trip().await,
+            if let Some(trial) = trial {
+                return trial.finish().await;
             }
+            if self.needs_turn && self.turn.is_none() {
+                self.turn = TestTurn::take(&socket.session).await;
+            }
+            socket.session.round_trip().await
         });
         self.unconfirmed_bytes = Some(0);
         confirmed.await?.then_some(()).ok_or(Interrupted::Stopped)

@@ -89,6 +89,8 @@ pub(crate) trait SocketHooks: CatchUps {
     /// Called if a socket was attached after its connection stopped waiting. The session must be
     /// marked as disconnected.
     fn abandoned(&self, socket: &LocalSocket);
+    /// Called if a socket was attached after an earlier connection had ended in a trial.
+    fn attached_after_failure(&self, _socket: &Arc<LocalSocket>) {}
 }
 
 /// The fan-out's position and payloads, shared with the catch-up tasks.

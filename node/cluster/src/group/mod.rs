@@ -41,7 +41,7 @@ use crate::propose::pending::PendingBatches;
 use crate::propose::proposer::Proposer;
 use crate::propose::result::OperationError;
 use crate::propose::submissions::{Submissions, WriteMemory};
-use crate::propose::trial::Trial;
+use crate::propose::trial::{Trial, forget_failures};
 use crate::propose::window::Window;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
@@ -354,9 +354,10 @@ impl Group {
     pub fn begin_trial(
         &self,
         socket: &Arc<LocalSocket>,
-        operation: roomcast_proto::command::Trial,
+        suspect: crate::socket::trials::Suspect,
+        turn: Option<roomcast_engine::TestTurn>,
     ) -> Trial {
-        Trial::begin(socket, Arc::downgrade(&self.submissions), operation)
+        Trial::begin(socket, Arc::downgrade(&self.submissions), suspect, turn)
     }
 
     /// Submits a report about this node, after its earlier operations. Returns false, and
@@ -518,6 +519,11 @@ impl CatchUps for Starter {
 }
 
 impl SocketHooks for Starter {
+    fn attached_after_failure(&self, socket: &Arc<LocalSocket>) {
+        let submissions = Weak::clone(&self.submissions);
+        edge::spawn(forget_failures(Arc::clone(socket), submissions));
+    }
+
     fn abandoned(&self, socket: &LocalSocket) {
         socket.stop();
         if let Some(submissions) = self.submissions.upgrade() {

@@ -3,7 +3,7 @@
 //! - `result`: an operation's result and its errors.
 //! - `completion`: the actions that wait for a result.
 //! - `disconnection`: the operation for a socket that leaves.
-//! - `trial`: the operations for an event that is sent on trial.
+//! - `trial`: the cost and the record of an event that is sent on trial.
 //! - `submissions`: reserves memory for operations, and passes them to the proposer.
 //! - `proposer`: batches operations, and resends them until they are applied.
 //! - `group_commit`: when operations or batches wait in order to share a commit.

@@ -102,6 +102,15 @@ impl LocalSocket {
         self.delivery.lock().operations.are_completed()
     }
 
+    /// Waits until the acknowledgements that wait for operations now have been sent.
+    pub async fn acks_sent(&self) {
+        let issued = self.delivery.lock().operations.issued;
+        while self.delivery.lock().operations.completed < issued && !self.is_stopped() {
+            // About one commit. Few callers have to wait, so a socket has no notification for it.
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    }
+
     /// Records that a handler has yet to acknowledge an event from this socket.
     pub fn ack_opened(&self) {
         self.delivery.lock().acks_due += 1;

@@ -52,6 +52,8 @@ pub struct LocalSocket {
     pub session: SessionHandle,
     /// What the session knew at the attach about the events that its client cannot receive.
     pub(crate) failures: Option<Box<DeliveryFailures>>,
+    /// Whether `failures` no longer count, because this connection has lasted.
+    pub(super) has_forgotten_failures: AtomicBool,
     /// Whether the client has accepted an event beyond the known limits of its parser.
     pub(super) has_lenient_parser: AtomicBool,
     /// Whether the connection was closed because its token was revoked.
@@ -124,6 +126,7 @@ impl LocalSocket {
             owner: info.owner,
             session,
             failures: None,
+            has_forgotten_failures: AtomicBool::new(false),
             is_revoked: AtomicBool::new(false),
             has_lenient_parser: AtomicBool::new(false),
             catch_ups: info.catch_ups,

@@ -2,15 +2,15 @@
 //! `node/state/src/sessions/failures.rs`).
 //!
 //! A socket learns its session's failures when it is attached. A trial can fail only with its
-//! connection, so they do not change afterwards.
+//! connection, so no further ones are added.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use roomcast_engine::Frames;
 use roomcast_platform::logging::LogThrottle;
-use roomcast_proto::command;
 use roomcast_proto::offset::{Offset, ResumeOffset};
-use roomcast_state::Event;
+use roomcast_state::{DeliveryFailures, Event};
 use roomcast_types::ids::Position;
 use serde_json::json;
 
@@ -22,71 +22,83 @@ use super::payloads::payload_bytes;
 /// may therefore be the reason why a connection fails.
 pub(crate) const SLOW_LINK_BYTES: usize = 64 * 1024;
 
-/// The trials of an event that a parser may reject. Only the offset of a resume shows that one has
-/// succeeded, and that offset can also lack an event that the client has just received.
-const PARSER_ATTEMPTS_MAX: u32 = 2;
-
 static UNDELIVERABLE: LogThrottle = LogThrottle::new();
 
 /// What is done with an event that is due for a socket.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Treatment {
     Send,
-    /// It is sent alone, and this operation is submitted for its socket.
-    Try(command::Trial),
+    /// It is sent on trial (see `propose::trial`).
+    Try(Suspect),
     /// The client cannot receive it.
     Skip,
 }
 
+/// An event that may break a client's connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Suspect {
+    pub(crate) event: Position,
+    /// The event's own position, or that of the join which replays it. A history page has none.
+    pub(crate) sent_at: Option<Position>,
+    pub(crate) exceeds_parser: bool,
+    pub(crate) is_large: bool,
+}
+
 impl LocalSocket {
     /// Returns the treatment of an event. `shows_sender` says whether its metadata has the sender.
-    /// A suspect event gets `attempts_max` trials, and 0 stands for one that is not suspect.
+    /// An event beyond the known limits of the client's parser is always suspect.
     pub fn treatment(
         &self,
         event: &Event,
         place: Place,
         shows_sender: bool,
-        attempts_max: u32,
+        is_suspect: bool,
     ) -> Treatment {
         let exceeds_parser = self.exceeds_parser(event, place, shows_sender);
-        let mut failed = self.failures.iter().flat_map(|it| it.undeliverable());
-        if failed.any(|at| at == event.position) || exceeds_parser && self.has_strict_parser() {
+        if self.known_failures().is_some_and(|failures| {
+            failures.undeliverable().any(|at| at == event.position)
+                || exceeds_parser && failures.has_strict_parser()
+        }) {
             return Treatment::Skip;
         }
         let exceeds_parser = exceeds_parser && self.may_reject_suspect();
         // Only a resumed session can use the outcome, and an Engine.IO 3 client sends no PONG.
         let is_useful = self.resumable && !self.session.sid().is_eio3();
-        if !is_useful || !exceeds_parser && attempts_max == 0 {
+        if !is_useful || !exceeds_parser && !is_suspect {
             return Treatment::Send;
         }
-        let encoded = |Position { index, op }| command::Position { index, op };
-        Treatment::Try(command::Trial {
-            socket: None,
-            event: Some(encoded(event.position)),
-            attempts_max: match place {
-                _ if !exceeds_parser => attempts_max,
-                Place::History => 1,
-                Place::InOrder | Place::Join(_) => PARSER_ATTEMPTS_MAX,
-            },
-            exceeds_parser,
+        Treatment::Try(Suspect {
+            event: event.position,
             sent_at: match place {
-                Place::InOrder => Some(encoded(event.position)),
-                Place::Join(join) => Some(encoded(join)),
+                Place::InOrder => Some(event.position),
+                Place::Join(join) => Some(join),
                 Place::History => None,
             },
+            exceeds_parser,
+            is_large: is_large(event),
         })
+    }
+
+    fn known_failures(&self) -> Option<&DeliveryFailures> {
+        (self.failures.as_deref()).filter(|_| !self.has_forgotten_failures.load(Relaxed))
+    }
+
+    /// Whether an earlier connection has ended in a trial.
+    #[must_use]
+    pub fn has_failed_trials(&self) -> bool {
+        (self.known_failures()).is_some_and(|failures| failures.tried().next().is_some())
     }
 
     /// Whether an earlier connection has ended in a trial of this event, which has further ones.
     #[must_use]
     pub fn is_on_trial(&self, event: &Event) -> bool {
-        (self.failures.as_ref()).is_some_and(|failures| failures.is_on_trial(event.position))
+        (self.known_failures()).is_some_and(|failures| failures.is_on_trial(event.position))
     }
 
-    /// Whether the client has failed on an event beyond the known limits of its parser.
-    pub(crate) fn has_strict_parser(&self) -> bool {
-        let failures = self.failures.as_ref();
-        failures.is_some_and(|failures| failures.has_strict_parser())
+    /// Treats all events as untried from now on, and returns those that had a record.
+    pub(crate) fn forget_failures(&self) -> impl Iterator<Item = Position> {
+        self.has_forgotten_failures.store(true, Relaxed);
+        self.failures.iter().flat_map(|failures| failures.tried())
     }
 
     /// Builds the notice that stands for a skipped event of these rooms. A gap always names its
@@ -121,7 +133,6 @@ impl LocalSocket {
 }
 
 /// Whether an event can be too large for a slow link.
-#[must_use]
-pub fn is_large(event: &Event) -> bool {
+pub(crate) fn is_large(event: &Event) -> bool {
     payload_bytes(event) > SLOW_LINK_BYTES
 }

@@ -123,7 +123,11 @@ impl<R: AsyncRead + Unpin + Send> WebSocketSource<R> {
                     continue;
                 }
                 Event::Pong => continue,
-                Event::Close => return Err(TransportError::ClosedByPeer),
+                // Unacceptable data, invalid data, and a message too big (RFC 6455, 7.4.1).
+                Event::Close(Some(1003 | 1007 | 1009)) => {
+                    return Err(TransportError::RejectedByPeer);
+                }
+                Event::Close(_) => return Err(TransportError::ClosedByPeer),
             };
             return self.packet(message, is_text, &outbox.account).transpose();
         }

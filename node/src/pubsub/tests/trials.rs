@@ -1,10 +1,26 @@
 //! Tests a client that closes its connection at one event, for a reason that the node cannot know.
 
+use std::time::Duration;
+
+use roomcast_engine::EngineConfig;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::CloseFrame;
+
 use super::notices::next_json;
 use super::*;
 use crate::socketio::{EventClass, UnloggedClass};
 
 const POISON: &str = "poison";
+
+/// How a client's connection ends at an event.
+#[derive(Clone, Copy)]
+enum Ending {
+    Break,
+    Close(u16),
+    Silence,
+}
+
+const TOO_BIG: Ending = Ending::Close(1009);
 
 /// A client that resumes after each failure.
 struct Reader<'a> {
@@ -14,6 +30,9 @@ struct Reader<'a> {
     /// The first argument of each event, and `"new"` for each session that was not recovered.
     received: Vec<Value>,
     failures: usize,
+    ending: Ending,
+    /// After this many failures, the client accepts every event.
+    failures_max: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -24,9 +43,13 @@ impl<'a> Reader<'a> {
             wire: node.client().await,
             received: Vec::new(),
             failures: 0,
+            ending: TOO_BIG,
+            failures_max: usize::MAX,
         };
         reader.connect().await;
-        assert_eq!(reader.wire.ask(r#"["join","room"]"#).await["ok"], true);
+        reader.wire.send(r#"421["join","room"]"#).await;
+        let response = reader.wire.next_but_pings().await;
+        assert!(response.starts_with(r#"431[{"ok":true"#), "{response}");
         reader.received.clear();
         reader
     }
@@ -41,6 +64,33 @@ impl<'a> Reader<'a> {
         self.auth["pid"] = pid;
     }
 
+    /// Ends the connection, and resumes after the node has recorded that.
+    async fn fail(&mut self) {
+        self.failures += 1;
+        assert!(self.failures < 60, "the event blocks the reader");
+        match self.ending {
+            Ending::Break => self.wire = self.node.client().await,
+            Ending::Close(code) => {
+                let (code, reason) = (code.into(), "".into());
+                let frame = Message::Close(Some(CloseFrame { code, reason }));
+                self.wire.write(frame).await.unwrap();
+            }
+            Ending::Silence => {}
+        }
+        let is_away = |node: &Node| node.connected() == 0;
+        self.node.until("the connection's end", is_away).await;
+        self.connect().await;
+    }
+
+    /// Returns the first letters of a page's events, and the page.
+    async fn page(&mut self, options: Value) -> (String, Value) {
+        let request = json!(["history", "room", options]).to_string();
+        let page = self.wire.ask(&request).await;
+        let events = page["events"].as_array().unwrap().iter();
+        let letters = events.map(|event| &event["args"][0].as_str().unwrap()[..1]);
+        (String::from_iter(letters), page)
+    }
+
     /// Reads until the first argument of an event is `last`, or a new session has started.
     async fn read_through(&mut self, last: &str) {
         while self
@@ -49,10 +99,9 @@ impl<'a> Reader<'a> {
             .is_none_or(|it| it != last && it != "new")
         {
             let event = next_json(&mut self.wire).await;
-            if event[1] == POISON {
-                self.failures += 1;
-                assert!(self.failures < 10, "the event blocks the reader");
-                self.connect().await;
+            let is_poison = event[1].as_str().is_some_and(|it| it.starts_with(POISON));
+            if is_poison && self.failures < self.failures_max {
+                self.fail().await;
             } else {
                 self.auth["offset"] = event[2].clone();
                 self.received.push(event[1].clone());
@@ -95,7 +144,7 @@ async fn a_session_is_not_recovered_and_its_successor_reads_all_other_events() {
     reader.read_through("b").await;
     assert_eq!(
         (json!(reader.received), reader.failures),
-        (json!(["a", "new"]), 5)
+        (json!(["a", "new"]), 4)
     );
 
     let page = reader.wire.ask(r#"["history","room"]"#).await;
@@ -113,9 +162,48 @@ async fn a_session_is_not_recovered_and_its_successor_reads_all_other_events() {
     reader.read_through("b").await;
     assert_eq!(
         (json!(reader.received), reader.failures),
-        (json!([gap(&offsets[1]), "b"]), 5)
+        (json!([gap(&offsets[1]), "b"]), 4)
     );
     node.end().await;
+}
+
+/// Returns what a reader gets of a large event, and how many of its connections have ended.
+async fn read_large(node: Node, ending: Ending, failures_max: usize) -> (String, usize) {
+    let mut reader = Reader::joined(&node, json!({})).await;
+    (reader.ending, reader.failures_max) = (ending, failures_max);
+    publish(&node, &[&(POISON.to_owned() + &"x".repeat(90_000)), "b"]).await;
+    reader.read_through("b").await;
+    let starts = reader.received.iter().map(|it| &it.as_str().unwrap()[..1]);
+    let result = (String::from_iter(starts), reader.failures);
+    node.end().await;
+    result
+}
+
+#[tokio::test]
+async fn a_large_event_survives_dozens_of_broken_or_closed_connections() {
+    for ending in [Ending::Break, Ending::Close(1000), Ending::Close(1001)] {
+        let read = read_large(node().await, ending, 30).await;
+        assert_eq!(read, ("pb".into(), 30));
+    }
+}
+
+#[tokio::test]
+async fn an_event_that_breaks_every_connection_does_not_block_its_reader() {
+    let read = read_large(node().await, Ending::Break, usize::MAX).await;
+    assert_eq!(read, ("n".into(), 52));
+}
+
+#[tokio::test]
+async fn a_large_event_is_given_up_after_it_has_outlasted_four_heartbeats() {
+    let config = EngineConfig {
+        ping_interval: Duration::from_millis(200),
+        ping_timeout: Duration::from_secs(2),
+        ..EngineConfig::standard()
+    };
+    let namespaces = Namespaces::closed().open("/", Pubsub::default());
+    let node = Node::start_with(namespaces, config).await;
+    let read = read_large(node, Ending::Silence, usize::MAX).await;
+    assert_eq!(read, ("n".into(), 6));
 }
 
 #[tokio::test]
@@ -163,39 +251,21 @@ async fn connections_that_end_before_the_event_is_sent_or_restart_without_a_pid_
 }
 
 #[tokio::test]
-async fn a_large_event_is_omitted_from_the_history_only_after_its_page_has_failed_twice() {
+async fn a_success_restores_the_attempts_of_an_event_in_the_history() {
     let node = node().await;
     publish(&node, &[&"x".repeat(90_000)]).await;
     let mut reader = Reader::joined(&node, json!({})).await;
-    let read = async |reader: &mut Reader<'_>| {
-        let page = reader.wire.ask(r#"["history","room"]"#).await;
-        (
-            page["events"].as_array().unwrap().len(),
-            page["complete"] == true,
-        )
-    };
-    for responds in [false, true, false, false] {
-        assert_eq!(read(&mut reader).await, (1, true));
+    for is_accepted in [false, true, false, false] {
+        assert_eq!(reader.page(json!({})).await.0, "x");
         assert_eq!(reader.wire.next().await, "2");
-        if responds {
+        if is_accepted {
             reader.wire.send("3").await;
+            reader.wire.ask(r#"["leave","none"]"#).await;
         }
-        let group = &node.cluster.groups()[0];
-        let id = group.view().connected_members("/", &["room"], &[""; 0])[0];
-        let is_recorded = |_: &Node| {
-            let view = group.view();
-            view.session_by_id(&id)
-                .unwrap()
-                .delivery_failures()
-                .is_some()
-                != responds
-        };
-        node.until("the trial's entry", is_recorded).await;
-        // The operations of a socket keep their order.
-        reader.wire.ask(r#"["leave","none"]"#).await;
-        reader.connect().await;
+        reader.fail().await;
     }
-    assert_eq!(read(&mut reader).await, (0, false));
+    let (letters, page) = reader.page(json!({})).await;
+    assert_eq!((&*letters, &page["complete"]), ("", &json!(false)));
     node.end().await;
 }
 
@@ -204,36 +274,41 @@ async fn a_big_event_gets_its_own_page_after_a_failure_and_is_then_omitted() {
     let node = node().await;
     publish(&node, &["a", &"x".repeat(20_000), "b"]).await;
     let mut reader = Reader::joined(&node, json!({})).await;
-    let group = &node.cluster.groups()[0];
     let mut pages = Vec::new();
-    for _ in 0..4 {
-        let mut request = json!(["history", "room"]);
+    for _ in 0..3 {
+        let mut options = json!({});
         // Reads until the end, or until the big event breaks the connection.
         loop {
-            let page = reader.wire.ask(&request.to_string()).await;
-            let events = page["events"].as_array().unwrap().iter();
-            let first_letters = events.map(|event| &event["args"][0].as_str().unwrap()[..1]);
-            pages.push(String::from_iter(first_letters));
+            let (letters, page) = reader.page(options).await;
+            pages.push(letters);
             if pages.last().unwrap().contains('x') || page["more"] != true {
                 break;
             }
-            request = json!(["history", "room", { "after": page["offset"] }]);
+            options = json!({ "after": page["offset"] });
         }
-        let id = group.view().connected_members("/", &["room"], &[""; 0])[0];
-        // The operations of a socket keep their order, so the trial is in the log afterwards.
-        reader.wire.send(r#"421["leave","none"]"#).await;
-        while !reader.wire.next().await.starts_with("431") {}
-        assert!(
-            group
-                .view()
-                .session_by_id(&id)
-                .unwrap()
-                .delivery_failures()
-                .is_some()
-        );
-        reader.connect().await;
+        reader.fail().await;
     }
-    assert_eq!(pages, ["axb", "a", "x", "a", "x", "ab"]);
+    assert_eq!(pages, ["axb", "a", "x", "ab"]);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn a_page_does_not_wait_for_a_pong_that_is_behind_a_full_queue() {
+    let node = node().await;
+    publish(&node, &[&"x".repeat(20_000)]).await;
+    let mut reader = Reader::joined(&node, json!({})).await;
+    reader.page(json!({})).await;
+    reader.ending = Ending::Break;
+    reader.fail().await;
+    let mut requests = vec![r#"421["history","room"]"#.to_owned(); 2];
+    requests.extend(vec![
+        "42[\"\"]".to_owned();
+        limits::SOCKET_EVENTS_QUEUED_MAX + 1
+    ]);
+    assert!(reader.wire.send_together(&requests).await);
+    for _ in 0..2 {
+        while !reader.wire.next().await.starts_with("431") {}
+    }
     node.end().await;
 }
 

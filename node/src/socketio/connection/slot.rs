@@ -134,6 +134,8 @@ struct Inner {
     queued_bytes: usize,
     /// Whether a handler is running, or the socket is not attached yet.
     busy: bool,
+    /// Whether reading waits for space in the queue.
+    is_full: bool,
     socket: Option<Socket>,
     /// Whether the connect was rejected. Further events are dropped.
     failed: bool,
@@ -165,6 +167,7 @@ impl Inner {
     fn pop(&mut self) -> Option<Queued> {
         let next = self.queue.pop_front()?;
         self.queued_bytes -= next.0.bytes();
+        self.is_full = false;
         if let HandlerInput::Disconnected { .. } = next.0 {
             self.unfinished.finish_events();
         }
@@ -184,6 +187,7 @@ impl Slot {
             queue: VecDeque::new(),
             queued_bytes: 0,
             busy: true,
+            is_full: false,
             socket: None,
             failed: false,
             setup: Setup::Complete,
@@ -230,6 +234,14 @@ impl Slot {
     pub(crate) fn is_idle(&self) -> bool {
         let inner = self.inner.lock();
         !inner.busy && inner.queue.is_empty()
+    }
+
+    /// Waits until the queue keeps the node from reading the connection.
+    pub(crate) async fn until_full(&self) {
+        while !self.inner.lock().is_full {
+            // Few handlers wait for this, so a slot has no notification for it.
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
     }
 
     /// Whether a handler is running for a socket that is still connected.
@@ -313,6 +325,7 @@ impl Slot {
                     inner.queued_bytes += bytes;
                     return;
                 } else {
+                    inner.is_full = true;
                     None
                 }
             };

@@ -2,35 +2,57 @@
 //!
 //! A client repeats a request whose response has broken its connection. A page therefore ends
 //! before it would exceed a known limit. A page with a big event is a trial of that event. After
-//! a failure, the event gets a page of its own, and it is omitted after its last trial
-//! (see `node/state/src/sessions/failures.rs`).
+//! a failure, pages take turns, and the event gets a page of its own. It is omitted after its last
+//! attempt (see `node/cluster/src/propose/trial.rs`).
 
-use roomcast_cluster::{Place, Treatment, Trial, is_large, is_too_deep, payload_bytes};
+use std::sync::Arc;
+
+use roomcast_cluster::{Place, Suspect, Treatment, is_too_deep, payload_bytes};
+use roomcast_engine::TestTurn;
+use roomcast_platform::edge;
 use roomcast_proto::socketio::{Parser, binary};
 use roomcast_state::Event;
 
 use super::history::HistoryEntries;
 use crate::socketio::socket::Socket;
 
-/// The trials of an event. One broken connection says little about the event.
-const ATTEMPTS_MAX: u32 = 3;
-/// The same for a large event that is alone from the start. Its size explains the failures.
-const LARGE_ATTEMPTS_MAX: u32 = 2;
 /// Proxies limit a frame to 32 KiB at the least. A trial costs two operations, so smaller events
 /// get none.
 const SUSPECT_BYTES: usize = 16 * 1024;
 
 impl Socket {
-    /// Omits the undeliverable events of a room's page. If a trial is returned, the caller must
-    /// finish it after it has sent the page.
-    pub(crate) fn fit_page(&self, room: &str, page: &mut HistoryEntries) -> Option<Trial> {
-        let treat = |event: &Event, attempts_max| {
+    /// Waits until no other trial is running, if an earlier connection has ended in one.
+    pub(crate) async fn turn_for_page(&self) -> Option<TestTurn> {
+        let slot = (self.slot.upgrade()).filter(|_| self.local.has_failed_trials())?;
+        tokio::select! {
+            biased;
+            turn = TestTurn::take(&self.local.session) => turn,
+            // The PONG that ends the other trial cannot be read.
+            () = slot.until_full() => None,
+        }
+    }
+
+    /// Begins the trial of a page that has been sent.
+    pub(crate) fn try_page(&self, suspect: Suspect, turn: Option<TestTurn>) {
+        let turn = turn.or_else(|| TestTurn::try_take(&self.local.session));
+        let trial = self.group.begin_trial(&self.local, suspect, turn);
+        let socket = Arc::clone(&self.local);
+        edge::spawn(async move {
+            socket.acks_sent().await;
+            trial.finish().await
+        });
+    }
+
+    /// Omits the undeliverable events of a room's page. Returns its suspect event, for
+    /// [`Self::try_page`].
+    pub(crate) fn fit_page(&self, room: &str, page: &mut HistoryEntries) -> Option<Suspect> {
+        let treat = |event: &Event, is_suspect| {
             // The sender matters only in a packet with attachments.
             let shows_sender = !event.attachments.is_empty() && self.shows_sender(room, event);
-            (self.local).treatment(event, Place::History, shows_sender, attempts_max)
+            (self.local).treatment(event, Place::History, shows_sender, is_suspect)
         };
         page.entries.retain(|(offset, event)| {
-            let is_skipped = treat(event, 0) == Treatment::Skip;
+            let is_skipped = treat(event, false) == Treatment::Skip;
             if is_skipped {
                 self.local.report_undeliverable(*offset);
                 page.complete = false;
@@ -41,14 +63,8 @@ impl Socket {
         });
         let events = page.entries.iter().map(|(_, event)| event);
         let event = events.max_by_key(|event| payload_bytes(event))?;
-        let attempts_max = match page.entries.len() == 1 {
-            true if is_large(event) => LARGE_ATTEMPTS_MAX,
-            _ if payload_bytes(event) > SUSPECT_BYTES => ATTEMPTS_MAX,
-            true => 0,
-            false => return None,
-        };
-        match treat(event, attempts_max) {
-            Treatment::Try(operation) => Some(self.group.begin_trial(&self.local, operation)),
+        match treat(event, payload_bytes(event) > SUSPECT_BYTES) {
+            Treatment::Try(suspect) => Some(suspect),
             _ => None,
         }
     }

@@ -93,29 +93,33 @@ impl Ack {
 
     /// Sends the page that `read` returns, as arguments and attachments. A large page that does not
     /// fit into the pool `deliveries` is dropped, and is read again after its memory is granted.
-    pub(crate) async fn send_page<F>(mut self, read: impl Fn() -> F)
+    /// Returns false if an error was sent instead.
+    pub(crate) async fn send_page<F>(mut self, read: impl Fn() -> F) -> bool
     where
         F: Future<Output = Result<(String, Vec<Bytes>), Refusal>>,
     {
         let mut grant = None;
-        loop {
+        let refusal = loop {
             let frames = match read().await {
                 Ok((args, attachments)) => self.frames(args.as_bytes(), &attachments),
-                Err(refusal) => return self.refuse(&refusal),
+                Err(refusal) => break refusal,
             };
             let account = self.socket.session.account();
             if account.try_charge(&frames, grant) {
                 self.answered = true;
-                return self.socket.ack_after_operations(frames);
+                self.socket.ack_after_operations(frames);
+                return true;
             }
             let (owner, bytes) = (account.owner(), frames.len());
             drop(frames);
             let reserved = account.memory().deliveries.reserve(&owner, bytes);
             grant = timeout(PAGE_WAIT_MAX, reserved).await.ok();
             if grant.is_none() {
-                return self.refuse(&OperationError::Overloaded.into());
+                break OperationError::Overloaded.into();
             }
-        }
+        };
+        self.refuse(&refusal);
+        false
     }
 
     /// Replies with an error, and counts the error in the metrics.

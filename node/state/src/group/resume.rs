@@ -108,7 +108,7 @@ impl GroupState {
             false => position,
         };
         let failures = match presents_pid(session, resume) {
-            true => self.failures_after_resume(session, (start, point), resume.moved),
+            true => self.failures_after_resume(session, (start, point)),
             false => None,
         };
         // Few sessions have removals, and the cursor needs several lookups.

@@ -59,17 +59,25 @@ impl GroupState {
         ctx: OpContext,
         socket: Option<&command::SocketRef>,
     ) -> Result<&Arc<Session>, Refusal> {
+        let session = self.last_owned_session(ctx, socket)?;
+        match session.is_connected() && !self.data.sessions.is_cut_off(&session.id) {
+            true => Ok(session),
+            false => Err(Refusal::Stale),
+        }
+    }
+
+    /// Like [`Self::owned_session`], but the connection may have ended.
+    pub(super) fn last_owned_session(
+        &self,
+        ctx: OpContext,
+        socket: Option<&command::SocketRef>,
+    ) -> Result<&Arc<Session>, Refusal> {
         let socket = socket.ok_or(Refusal::Invalid)?;
         let id = SocketId(bytes16(&socket.id)?);
         let session = self.data.sessions.get(&id).ok_or(Refusal::Stale)?;
-        let owned = session.generation == socket.generation
-            && session.owner == ctx.incarnation
-            && session.is_connected()
-            && !self.data.sessions.is_cut_off(&id);
-        if owned {
-            Ok(session)
-        } else {
-            Err(Refusal::Stale)
+        match session.generation == socket.generation && session.owner == ctx.incarnation {
+            true => Ok(session),
+            false => Err(Refusal::Stale),
         }
     }
 

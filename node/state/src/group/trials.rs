@@ -18,7 +18,11 @@ impl GroupState {
         ctx: OpContext,
         trial: &command::Trial,
     ) -> Result<OpResult, Refusal> {
-        let id = self.owned_session(ctx, trial.socket.as_ref())?.id;
+        // The node learns why a trial has failed when the session is already away.
+        let id = match self.data.log.replays(OldRule::EveryBreakIsEvidence) {
+            true => self.owned_session(ctx, trial.socket.as_ref())?.id,
+            false => self.last_owned_session(ctx, trial.socket.as_ref())?.id,
+        };
         let event = checked_position(ctx, trial.event)?;
         let session = self.data.sessions.get_mut(&id);
         let mut failures = session.failures.take().unwrap_or_default();
@@ -32,7 +36,6 @@ impl GroupState {
         &self,
         session: &Session,
         (start, replayed): (Position, ReplayPoint),
-        is_moved: bool,
     ) -> Option<Box<DeliveryFailures>> {
         if self.data.log.replays(OldRule::NoTrials) {
             return None;
@@ -50,8 +53,7 @@ impl GroupState {
                 .any(|position| position < previous)
         };
         let mut failures = session.delivery_failures().cloned().unwrap_or_default();
-        // A move continues the same connection at another node.
-        if !is_moved {
+        if self.data.log.replays(OldRule::EveryBreakIsEvidence) {
             failures.forget_untried(start);
         }
         let suspect_before = has_made_no_progress.then_some(previous);

@@ -1,15 +1,13 @@
 //! The events that a session's client has failed to receive.
 //!
 //! A client can fail on one event again and again, because its parser rejects the event or its link
-//! is too slow. No node knows all such limits, so the node tests the event in a *trial*: it sends
-//! the event alone, between two PINGs (see `node/cluster/src/socket/trials.rs`). A trial counts as
-//! failed from its start, because the next connection may reach another node. The second PONG
-//! removes it again. After its last attempt, an event is *undeliverable* to the session.
+//! is too slow. No node knows all such limits, so the node tests the event in a *trial*. It decides
+//! how many of the event's attempts a failure costs (see `node/cluster/src/propose/trial.rs`). The
+//! session stores the attempts left, because the next connection may reach another node. An event
+//! without attempts is *undeliverable* to the session, until a node deletes its record.
 //!
 //! - A resume that makes no progress puts the events under suspicion that the previous connection
 //!   had to replay.
-//! - A connection that ends without the trial of a pending event shows that the link is unreliable.
-//!   The event's earlier failures are then forgotten, unless it is undeliverable already.
 //! - An ordinary session is not recovered before an undeliverable event, because `recovered` must
 //!   not hide a gap. The client's next session inherits the event, so that history reads omit it.
 //! - An event beyond the known limits of a parser is replaced by a notice in any session. Its
@@ -55,6 +53,11 @@ impl DeliveryFailures {
         self.events.iter().filter(|event| event.attempts_left == 0)
     }
 
+    /// Iterates over all events that have a record.
+    pub fn tried(&self) -> impl Iterator<Item = Position> {
+        self.events.iter().map(|event| event.position)
+    }
+
     /// Iterates over the events that have failed their last trial, oldest trial first.
     pub fn undeliverable(&self) -> impl Iterator<Item = Position> {
         self.failed().map(|event| event.position)
@@ -78,7 +81,7 @@ impl DeliveryFailures {
         failed.map(|event| event.position)
     }
 
-    /// Records the start or the success of a trial.
+    /// Records the start or the outcome of a trial.
     pub(crate) fn record(&mut self, position: Position, trial: &command::Trial) {
         let known = self.events.iter().position(|it| it.position == position);
         let known = known.map(|index| self.events.remove(index));
@@ -93,13 +96,14 @@ impl DeliveryFailures {
         let attempts = known.map_or(trial.attempts_max, |event| event.attempts_left);
         self.events.push(TriedEvent {
             position,
-            attempts_left: attempts.saturating_sub(1),
+            attempts_left: attempts.saturating_sub(trial.cost),
             exceeds_parser: trial.exceeds_parser,
             sent_at: (trial.sent_at).map_or(Position::ZERO, |at| Position::new(at.index, at.op)),
         });
     }
 
-    /// Forgets the open trials after `start` that the ended connection has not repeated.
+    /// Forgets the open trials after `start` that the ended connection has not repeated, for
+    /// `OldRule::EveryBreakIsEvidence`.
     pub(crate) fn forget_untried(&mut self, start: Position) {
         self.events.retain(|tried| {
             tried.attempts_left == 0 || tried.sent_at != Position::ZERO || tried.position <= start
@@ -138,37 +142,5 @@ impl DeliveryFailures {
 
     pub(crate) fn footprint(&self) -> u64 {
         footprint::DETAIL + footprint::INDEXED * self.events.len() as u64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Whether an event is undeliverable after connections that did or did not end in its trial.
-    fn is_undeliverable_after(connections: &[bool]) -> bool {
-        let (start, event) = (Position::new(1, 0), Position::new(2, 0));
-        let trial = command::Trial {
-            attempts_max: 3,
-            sent_at: Some(command::Position { index: 2, op: 0 }),
-            ..command::Trial::default()
-        };
-        let mut failures = DeliveryFailures::default();
-        for &has_trial in connections {
-            if has_trial {
-                failures.record(event, &trial);
-            }
-            failures.forget_untried(start);
-            failures.resume((start, ReplayPoint::default()), Position::new(3, 0));
-        }
-        failures.undeliverable().eq([event])
-    }
-
-    #[test]
-    fn only_consecutive_failed_trials_make_an_event_undeliverable() {
-        assert!(is_undeliverable_after(&[
-            true, false, true, true, true, false
-        ]));
-        assert!(!is_undeliverable_after(&[true, true, false, true, true]));
     }
 }

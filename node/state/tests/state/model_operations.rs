@@ -196,6 +196,17 @@ impl Model {
         incarnation: u64,
         socket: &Option<command::SocketRef>,
     ) -> Result<SocketId, Refusal> {
+        let id = self.last_owned(incarnation, socket)?;
+        let is_open = !matches!(self.closing.get(&id), Some(Some(_)))
+            && self.sessions[&id].away_until_us.is_none();
+        is_open.then_some(id).ok_or(Refusal::Stale)
+    }
+
+    pub(crate) fn last_owned(
+        &self,
+        incarnation: u64,
+        socket: &Option<command::SocketRef>,
+    ) -> Result<SocketId, Refusal> {
         let socket = socket.as_ref().ok_or(Refusal::Invalid)?;
         let id = SocketId(
             socket
@@ -205,10 +216,7 @@ impl Model {
                 .map_err(|_| Refusal::Invalid)?,
         );
         let session = self.sessions.get(&id).ok_or(Refusal::Stale)?;
-        let fits = session.owner == incarnation
-            && session.generation == socket.generation
-            && !matches!(self.closing.get(&id), Some(Some(_)))
-            && session.away_until_us.is_none();
+        let fits = session.owner == incarnation && session.generation == socket.generation;
         fits.then_some(id).ok_or(Refusal::Stale)
     }
 
@@ -706,12 +714,9 @@ impl Model {
                 .into_iter()
                 .filter(|_| resume.has_policy || resume.has_meta);
             session.removals.extend(told.map(|room| (at, room)));
-            session.trials.retain(|event, (attempts_left, trial)| {
-                let is_forgotten = match trial.sent_at.take() {
-                    Some(_) => *event <= start,
-                    None => *event > start && *attempts_left > 0 && !resume.moved,
-                };
-                before.pid == resume.pid && !is_forgotten
+            session.trials.retain(|event, (_, trial)| {
+                let has_arrived = trial.sent_at.take().is_some() && *event <= start;
+                before.pid == resume.pid && !has_arrived
             });
             if session.connect.max(session.resumed) < self.loss.1 {
                 let pid = xxhash_rust::xxh3::xxh3_128_with_seed(&session.pid, self.loss.1.index);

@@ -14,7 +14,7 @@ impl Model {
         incarnation: u64,
         trial: &command::Trial,
     ) -> Result<OpResult, Refusal> {
-        let id = self.owned(incarnation, &trial.socket)?;
+        let id = self.last_owned(incarnation, &trial.socket)?;
         let event = trial.event.expect("an event");
         let event = Position::new(event.index, event.op);
         let trials = &mut self.sessions.get_mut(&id).expect("owned").trials;
@@ -22,7 +22,7 @@ impl Model {
             .remove(&event)
             .map_or(trial.attempts_max, |(left, _)| left);
         if trial.attempts_max > 0 {
-            trials.insert(event, (attempts.saturating_sub(1), trial.clone()));
+            trials.insert(event, (attempts.saturating_sub(trial.cost), trial.clone()));
         }
         Ok(OpResult::Done)
     }

@@ -296,6 +296,7 @@ fn server_operation(name: &str, words: &mut Words<'_>) -> Kind {
             socket: reference(words.word()),
             event: named_position(words, "event"),
             attempts_max: words.number("attempts").unwrap_or(0),
+            cost: words.number("cost").unwrap_or(1),
             exceeds_parser: words.value("parser") == Some("yes"),
             sent_at: named_position(words, "event").filter(|_| words.value("history").is_none()),
         }),

@@ -310,7 +310,8 @@ impl World {
         Kind::Trial(command::Trial {
             socket,
             event: Some(command::Position { index, op }),
-            attempts_max: [1, 1, 2, 0][act.number as usize % 4],
+            attempts_max: [1, 3, 4, 0][act.number as usize % 4],
+            cost: [3, 1, 0, 2, 4, 3, 1][act.number as usize % 7],
             exceeds_parser: act.number.is_multiple_of(5),
             sent_at: (event.is_some() && !act.number.is_multiple_of(3))
                 .then_some(command::Position { index, op }),

@@ -92,6 +92,7 @@ fn before_level_11(kind: &mut Kind) {
         Kind::Connect(it) => it.awaits_setup = false,
         Kind::Resume(it) => it.allowed.iter_mut().for_each(|it| it.void_grants.clear()),
         Kind::Publish(it) => it.age_ms = 0,
+        Kind::Trial(it) => it.cost = 1,
         Kind::CompleteSetup(_) => *kind = UNKNOWN,
         _ => {}
     }
