@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{OptionFuture, join_all};
 use tokio::time::sleep;
 
 use crate::clients::Order;
@@ -82,6 +82,7 @@ fn takes_effect(run: &Run, fault: Fault, nodes: &[Rc<Node>]) -> bool {
         Fault::CrashAtDiskCall | Fault::DiskError => false,
         Fault::Partition
         | Fault::OneWayPartition
+        | Fault::BrokenLink
         | Fault::RandomPartition
         | Fault::FlappingPartition
         | Fault::Delay => runs && run.cluster.running().len() > 1,
@@ -118,6 +119,7 @@ async fn of_nodes(run: &Run, fault: Fault, nodes: &[Rc<Node>], time: Duration) {
             join_all(nodes.iter().map(|node| watch(node))).await;
         }
         Fault::OneWayPartition => block(if one_in(2) { outgoing } else { incoming }, time).await,
+        Fault::BrokenLink => break_link(run, &nodes[0], time).await,
         Fault::RandomPartition => {
             block(
                 pairs(&all, &all)
@@ -157,6 +159,27 @@ async fn of_nodes(run: &Run, fault: Fault, nodes: &[Rc<Node>], time: Duration) {
         Fault::SilenceUntilDetach => silence_until_detach(nodes, outgoing).await,
         _ => drop(join_all(nodes.iter().map(|node| of_node(fault, node, time))).await),
     }
+}
+
+async fn break_link(run: &Run, node: &Rc<Node>, time: Duration) {
+    let mut others = run.cluster.nodes();
+    others.retain(|other| other.name != node.name);
+    let Some(other) = pick(&others) else {
+        return;
+    };
+    let [from, to] = if one_in(2) {
+        [node, &other]
+    } else {
+        [&other, node]
+    };
+    let mut directions = vec![(from.host.get(), to.host.get())];
+    if one_in(2) {
+        directions.push((to.host.get(), from.host.get()));
+    }
+    note(format!("the link loses these directions: {directions:?}"));
+    let is_checked = checks::links::applies(run, node, time).await;
+    let watch = OptionFuture::from(is_checked.then(|| checks::links::watch(run, [from, to])));
+    tokio::join!(block(directions, time), watch);
 }
 
 /// The batches of these nodes then reach the leader just before or after their detach.

@@ -34,6 +34,7 @@ pub(crate) const BUGS: &[&str] = &[
     "late-attempt-accepted",
     "removal-not-replayed",
     "served-without-snapshot",
+    "broken-link-without-detour",
     // Faults of the document.
     "apply-does-not-wait",
     "apply-ignores-version",

@@ -36,6 +36,9 @@ pub(crate) async fn check(
     for node in run.cluster.nodes() {
         run.until_ready(&node).await;
     }
+    // The end of a detour is the last effect of a fault: it closes the connections on it.
+    let are_direct = async || super::links::are_direct(run).await;
+    run.until("liveness", are_direct).await;
     run.until("liveness", async || clients_are_idle(run)).await;
     let all_delivered = async || {
         let missing = run

@@ -3,6 +3,7 @@
 //!
 //! - `durability`: no response promises more than the disk has.
 //! - `end`: what must hold after all faults have ended.
+//! - `links`: all nodes while one link is broken.
 //! - `log`: what a node must never write to its log.
 //! - `majority`: the other members while one node has a fault.
 //! - `minority`: a node that is cut off.
@@ -46,6 +47,7 @@
 
 pub(crate) mod durability;
 pub(crate) mod end;
+pub(crate) mod links;
 pub(crate) mod log;
 pub(crate) mod majority;
 pub(crate) mod minority;

@@ -118,9 +118,12 @@ fn generate_ample(seed: u64) -> Plan {
         aim_at_moment(rng, &mut setup, &mut steps);
     }
     if rng.random_ratio(1, 12) {
-        begin_with_outage(rng, &mut steps);
+        let fault = of(rng, &Fault::NEED_FAILOVER);
+        begin_with_outage(rng, fault, &mut steps);
     } else if rng.random_ratio(1, 20) {
         let_readers_fall_behind(rng, &mut setup, &mut steps);
+    } else if setup.founders > 1 && rng.random_ratio(1, 12) {
+        begin_with_outage(rng, Fault::BrokenLink, &mut steps);
     }
     steps.sort_by_key(|step| step.at_ms);
     Plan {
@@ -387,13 +390,13 @@ fn let_readers_fall_behind(rng: &mut StdRng, setup: &mut Setup, steps: &mut Vec<
 }
 
 /// Begins with one long fault that nothing overlaps with, so that a failover can be demanded.
-fn begin_with_outage(rng: &mut StdRng, steps: &mut Vec<Step>) {
+fn begin_with_outage(rng: &mut StdRng, fault: Fault, steps: &mut Vec<Step>) {
     const OUTAGE_MS: u64 = 12_500;
     steps.iter_mut().for_each(|step| step.at_ms += OUTAGE_MS);
     steps.push(Step {
         at_ms: 0,
         after: None,
-        action: Action::Fault(of(rng, &Fault::NEED_FAILOVER)),
+        action: Action::Fault(fault),
         who: of(rng, &[Who::Leader, Who::Leader, Who::Any]),
         for_ms: OUTAGE_MS,
         traffic: None,

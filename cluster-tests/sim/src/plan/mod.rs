@@ -217,6 +217,8 @@ listed! {
         /// Cuts the nodes off from all other nodes.
         Partition,
         OneWayPartition,
+        /// Blocks one or both directions between a node and one other node.
+        BrokenLink,
         /// Blocks a random set of directions between all nodes.
         RandomPartition,
         FlappingPartition,
