@@ -15,6 +15,7 @@ pub(crate) enum Source {
 #[rustfmt::skip]
 pub(crate) const PROBES: &[(&str, Source)] = &[
     ("power loss undid a change of a file name", Call),
+    ("writes of a failed sync left the page cache", Call),
     ("vote granted", Call),
     ("received snapshot stored", Call),
     ("step directly after a vote", Call),

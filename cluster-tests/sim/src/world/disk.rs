@@ -5,6 +5,9 @@
 //! - Each 512-byte sector of a write that was not synced survives or is lost independently.
 //! - Changes of names survive in their order, up to a random one. Syncing a directory makes its
 //!   changes and all earlier ones durable. Syncing a file does not make its name durable.
+//!
+//! A failed sync of a file skips some of its writes. They stay readable until the file leaves the
+//! page cache, and no later sync writes them.
 
 mod damage;
 
@@ -58,6 +61,8 @@ struct Content {
 struct File {
     durable: Content,
     unsynced: Vec<Change>,
+    /// What a reader finds, while that includes writes which a failed sync has skipped.
+    stale_cache: Option<Content>,
     len: u64,
 }
 
@@ -146,6 +151,12 @@ impl Content {
         }
     }
 
+    fn write_to(&self, path: &Path) -> std::io::Result<()> {
+        let file = fs::File::create(path)?;
+        file.write_all_at(&self.bytes, 0)?;
+        file.set_len(self.len)
+    }
+
     /// Applies a random part of a change.
     fn tear(&mut self, change: &Change) {
         let Change::Write(offset, bytes) = change else {
@@ -175,6 +186,26 @@ impl File {
         self.unsynced
             .drain(..)
             .for_each(|change| self.durable.apply(&change));
+    }
+
+    /// Skips the writes after a random one. The journal keeps the changes of the length.
+    fn fail_sync(&mut self) {
+        self.stale_cache = Some(self.cached());
+        let written = random(0..self.unsynced.len().max(1) as u64) as usize;
+        let skipped = self.unsynced.split_off(written);
+        let is_resize = |change: &Change| matches!(change, Change::Resize(_));
+        self.unsynced.extend(skipped.into_iter().filter(is_resize));
+        self.unsynced.push(Change::Resize(self.len));
+        self.sync();
+    }
+
+    /// What a reader finds.
+    fn cached(&self) -> Content {
+        self.stale_cache.clone().unwrap_or_else(|| {
+            let mut content = self.durable.clone();
+            self.unsynced.iter().for_each(|it| content.apply(it));
+            content
+        })
     }
 }
 
@@ -317,7 +348,10 @@ impl Disk {
     }
 
     /// Replaces the content of a disk that no process uses.
-    pub(crate) fn write_image(&self, image: Image) {
+    pub(crate) fn write_image(&self, mut image: Image) {
+        for file in image.files.values_mut() {
+            file.stale_cache = None;
+        }
         let written = files::unrecorded(|| -> std::io::Result<()> {
             fs::remove_dir_all(&self.root)?;
             fs::create_dir(&self.root)?;
@@ -328,12 +362,8 @@ impl Disk {
             directories
                 .into_iter()
                 .try_for_each(|(path, _)| fs::create_dir(path))?;
-            for (path, File { durable, .. }) in image.named_files() {
-                let file = fs::File::create(path)?;
-                file.write_all_at(&durable.bytes, 0)?;
-                file.set_len(durable.len)?;
-            }
-            Ok(())
+            let mut files = image.named_files();
+            files.try_for_each(|(path, file)| file.durable.write_to(path))
         });
         written.expect("the working directory is writable");
         self.image.replace(image);
@@ -368,10 +398,10 @@ impl Disk {
 
     /// Fails the run if a node has changed a file through a call that `files` does not record.
     fn verify(&self) {
-        for (path, File { durable, .. }) in self.image().named_files() {
-            let mut expected = durable.bytes.clone();
-            expected.resize(durable.len as usize, 0);
-            if files::unrecorded(|| fs::read(path).ok()) != Some(expected) {
+        for (path, file) in self.image.borrow().named_files() {
+            let Content { mut bytes, len, .. } = file.cached();
+            bytes.resize(len as usize, 0);
+            if files::unrecorded(|| fs::read(path).ok()) != Some(bytes) {
                 fail(
                     "the simulator",
                     format!("{} has changed unnoticed", path.display()),
@@ -474,7 +504,25 @@ impl Disk {
             Change::Resize(len) => *len,
             Change::Write(offset, bytes) => file.len.max(offset + bytes.len() as u64),
         };
+        if let Some(cache) = &mut file.stale_cache {
+            cache.apply(&change);
+        }
         file.unsynced.push(change);
+    }
+
+    /// Drops the clean pages of a file from the page cache.
+    pub(super) fn uncache(&self, id: FileId) {
+        let image = &mut *self.image.borrow_mut();
+        let file = image.files.get_mut(&id).expect("an open file is recorded");
+        if file.stale_cache.take().is_none() {
+            return;
+        }
+        reached("writes of a failed sync left the page cache");
+        let content = file.cached();
+        for (path, _) in image.names.iter().filter(|it| *it.1 == Entry::File(id)) {
+            let written = files::unrecorded(|| content.write_to(path));
+            written.expect("the working directory is writable");
+        }
     }
 
     /// Queues the unsynced bytes of a file, and returns the time until they are written.
@@ -504,15 +552,20 @@ impl Disk {
         while self.hangs.get() > 0 && threads::can_wait() {
             threads::sleep(Duration::from_millis(100));
         }
-        self.admit("fsync")?;
+        let admitted = self.admit("fsync");
+        let has_failed = admitted.is_err() && !process::has_ended();
         let image = &mut *self.image.borrow_mut();
         match entry {
-            Entry::File(id) => image
-                .files
-                .get_mut(&id)
-                .expect("an open file is recorded")
-                .sync(),
+            Entry::File(id) => {
+                let file = image.files.get_mut(&id).expect("an open file is recorded");
+                if has_failed {
+                    file.fail_sync();
+                }
+                admitted?;
+                file.sync();
+            }
             Entry::Directory => {
+                admitted?;
                 let last = image
                     .unsynced_names
                     .iter()

@@ -254,6 +254,22 @@ unsafe extern "C" fn fdatasync(fd: c_int) -> c_int {
     unsafe { fsync(fd) }
 }
 
+/// Nodes give only the advice to drop pages. The simulation drops those of the whole file.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn posix_fadvise(
+    fd: c_int,
+    _offset: off_t,
+    _len: off_t,
+    _advice: c_int,
+) -> c_int {
+    if let Some(file) = by_fd(fd)
+        && let Entry::File(id) = file.entry
+    {
+        file.disk.uncache(id);
+    }
+    0
+}
+
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mkdir(path: *const c_char, mode: libc::mode_t) -> c_int {
     let call = || unsafe { syscall(libc::SYS_mkdirat, AT_FDCWD, path, mode) };

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::{Content, Disk, Entry, StoredFile};
+use super::{Change, Content, Disk, Entry, StoredFile};
 use crate::world::files;
 
 impl Content {
@@ -61,10 +61,13 @@ impl Disk {
                 originals.insert(at, std::mem::replace(&mut bytes[at], changed));
             }
         }
-        let mut cached = file.clone();
-        cached.sync();
-        let bytes = &cached.durable.bytes;
+        let mut synced = file.clone();
+        synced.sync();
+        let bytes = &synced.durable.bytes;
         let bytes = &bytes[range.start.min(bytes.len())..range.end.min(bytes.len())];
+        if let Some(cache) = file.stale_cache.as_mut().filter(|_| !bytes.is_empty()) {
+            cache.apply(&Change::Write(range.start as u64, bytes.to_vec()));
+        }
         let written = files::unrecorded(|| {
             let file = fs::File::options().write(true).open(path)?;
             file.write_all_at(bytes, range.start as u64)
