@@ -16,7 +16,7 @@ use crate::error::DecodeError;
 pub struct Offset {
     /// Identifies the log: a random number in its first entry.
     pub epoch: u64,
-    /// Index of the entry in that log.
+    /// The number of the entry in that log. Numbers increase, but can jump after a restart.
     pub index: u64,
     /// Operation within the entry, from 0.
     pub op: u32,
@@ -25,6 +25,15 @@ pub struct Offset {
 impl Offset {
     /// The maximum length of the text form, in bytes.
     pub const TEXT_BYTES_MAX: usize = Base36::DIGITS_MAX + 1 + Base36::DIGITS_MAX + 1 + 7;
+}
+
+#[cfg(feature = "protobuf")]
+impl crate::command::Offset {
+    /// Returns the form that commands have.
+    #[must_use]
+    pub fn of(Offset { epoch, index, op }: Offset) -> Self {
+        Self { epoch, index, op }
+    }
 }
 
 impl fmt::Display for Offset {

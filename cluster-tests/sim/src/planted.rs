@@ -31,6 +31,7 @@ pub(crate) const BUGS: &[&str] = &[
     "gateway-skips-evicted-updates",
     "gateway-reads-stale-replica",
     "copies-keep-epoch",
+    "restart-keeps-offsets",
     "late-attempt-accepted",
     "removal-not-replayed",
     "served-without-snapshot",

@@ -93,6 +93,8 @@ pub(crate) const PROBES: &[(&str, Source)] = &[
     ("lease lost", Log("no leader renewed this node's lease")),
     ("node detached", Log("node leases expired")),
     ("copy of a disk detected", Log("this data directory is a copy")),
+    ("offsets jumped", Log("offsets jump")),
+    ("all volumes reverted without a marker", Call),
     ("rolled-back disk detected", Log("disk is out of date")),
     ("rollback reported by the operator", Log("marked as rolled back")),
     ("new epoch started", Log("starting a new epoch")),

@@ -16,6 +16,8 @@ use crate::backup::{member, resumed};
 use crate::old_disk::{copy, publish};
 
 const SOON: Duration = Duration::from_secs(20);
+/// More than the entries that any test discards.
+const NEW_EVENTS: usize = 60;
 
 fn spec(nodes: usize) -> ClusterSpec {
     ClusterSpec::new(nodes)
@@ -81,10 +83,10 @@ async fn read_on(cluster: &Cluster, session: &Session) -> Session {
 async fn check_readers(cluster: &Cluster, within: &Session, beyond: &Session) -> Session {
     let node = cluster.nodes.len() - 1;
     let api = cluster.addrs[node].api;
-    for number in last_offset(within).index..last_offset(beyond).index {
+    for number in 0..NEW_EVENTS {
         publish(cluster, node, &format!("new {number}")).await;
     }
-    let first = format!("new {}", last_offset(within).index);
+    let first = "new 0";
     for (session, is_within) in [(within, true), (beyond, false)] {
         let after = last_offset(session);
         let page = http::get(api, &format!("/v1/history?room=lobby&after={after}")).await;
@@ -138,24 +140,76 @@ async fn a_majority_of_copies_starts_an_epoch_although_one_disk_has_missed_event
     check_readers(&cluster, &within, &beyond).await;
 }
 
+/// The nodes continue on copies, so that the original files return as from a volume snapshot.
+fn take_snapshots(cluster: &mut Cluster, nodes: Range<usize>) {
+    take_copies(cluster, nodes.clone());
+    for dir in nodes.map(|node| cluster.data_dir(node)) {
+        fs::rename(&dir, dir.with_extension("snapshot")).unwrap();
+        fs::rename(dir.with_extension("copy"), &dir).unwrap();
+        fs::write(dir.join("newest"), "").unwrap();
+    }
+}
+
+fn revert(cluster: &mut Cluster, nodes: Range<usize>) {
+    kill(cluster, nodes.clone());
+    for dir in nodes.map(|node| cluster.data_dir(node)) {
+        fs::remove_dir_all(&dir).unwrap();
+        fs::rename(dir.with_extension("snapshot"), &dir).unwrap();
+    }
+}
+
 #[tokio::test]
 async fn a_marker_reports_a_rollback_in_place() {
     let mut cluster = Cluster::start(&spec(1)).await.unwrap();
     let within = reader_of(&cluster, "kept").await;
-    take_copies(&mut cluster, 0..1);
-    // The node continues on the copy, so that the original files return as from a volume snapshot.
-    let dir = cluster.data_dir(0);
-    fs::rename(&dir, dir.with_extension("snapshot")).unwrap();
-    fs::rename(dir.with_extension("copy"), &dir).unwrap();
-    fs::write(dir.join("newest"), "").unwrap();
+    take_snapshots(&mut cluster, 0..1);
     start(&mut cluster, 0..1).await;
     let beyond = read_on(&cluster, &within).await;
     assert_eq!(last_offset(&beyond).epoch, last_offset(&within).epoch);
 
-    kill(&mut cluster, 0..1);
-    fs::remove_dir_all(&dir).unwrap();
-    fs::rename(dir.with_extension("snapshot"), &dir).unwrap();
-    fs::write(dir.join("rolled-back"), "").unwrap();
+    revert(&mut cluster, 0..1);
+    fs::write(cluster.data_dir(0).join("rolled-back"), "").unwrap();
     start_copies(&mut cluster, 0..1).await;
     check_readers(&cluster, &within, &beyond).await;
+}
+
+#[tokio::test]
+async fn reverted_volumes_reuse_no_offset_without_a_marker() {
+    for (members, gateways) in [(1, 0), (3, 1)] {
+        let spec = spec(members).gateways(gateways);
+        let mut cluster = Cluster::start(&spec).await.unwrap();
+        let within = reader_of(&cluster, "kept").await;
+        take_snapshots(&mut cluster, 0..members);
+        start(&mut cluster, 0..members).await;
+        let beyond = read_on(&cluster, &within).await;
+        revert(&mut cluster, 0..members);
+        start(&mut cluster, 0..members).await;
+        let back = check_readers(&cluster, &within, &beyond).await;
+        assert!(last_offset(&back) > last_offset(&beyond));
+    }
+}
+
+#[tokio::test]
+async fn a_crash_loop_keeps_the_sessions_the_offsets_and_the_document() {
+    let mut cluster = Cluster::start(&spec(1)).await.unwrap();
+    let reader = reader_of(&cluster, "first").await;
+    let texts = Vec::from_iter((0..20).map(|start| format!("start {start}")));
+    for text in &texts {
+        kill(&mut cluster, 0..1);
+        start(&mut cluster, 0..1).await;
+        publish(&cluster, 0, text).await;
+    }
+    let mut back = resumed(&cluster, &reader.auth()).await.unwrap();
+    back.wait_events(texts.len(), SOON).await.unwrap();
+    let mut after = last_offset(&reader);
+    for (event, text) in back.events.iter().zip(&texts) {
+        let path = format!("/v1/history?room=lobby&limit=1&after={after}");
+        let page = http::get(cluster.addrs[0].api, &path).await;
+        let page: Value = serde_json::from_str(&page.unwrap().body).unwrap();
+        let offset = offset_of(event).unwrap();
+        assert!(event[1] == *text && offset.epoch == after.epoch && offset > after);
+        assert_eq!(page["complete"], true, "{page}");
+        assert_eq!(page["events"][0]["offset"], offset.to_string(), "{page}");
+        after = offset;
+    }
 }

@@ -47,7 +47,6 @@ pub use propose::disconnection::{Disconnection, socket_ref};
 pub use propose::result::{Completed, Joined, OperationError, OperationResult};
 pub use propose::trial::Trial;
 pub use replica::document::DocumentLoader;
-pub use replica::offset;
 pub use replica::remote::{ReadFailure, Wait};
 pub use replica::whole::WholeReplica;
 pub use settings::{SETTINGS, SettingInForce};

@@ -132,6 +132,11 @@ pub(crate) fn event(position: Position, rooms: &[&str], except: &[&str]) -> Even
     }
 }
 
+/// The numbering of a log without jumps.
+pub(crate) fn numbering(epoch: u64) -> roomcast_state::Numbering {
+    roomcast_state::Numbering::default().with_epoch(epoch)
+}
+
 /// A snapshot in the form that `StateMachine::restore_from` takes.
 pub(crate) fn loaded(
     snapshot: Bytes,

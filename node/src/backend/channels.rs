@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use prost::Message as _;
-use roomcast_cluster::{ChangedChannels, offset};
+use roomcast_cluster::ChangedChannels;
 use roomcast_engine::WriteScope;
 use roomcast_platform::edge;
 use roomcast_proto::api::{Channel, Packet, Report, Reports, to_backend};
@@ -98,11 +98,10 @@ pub(super) fn open(
 pub(super) fn report(socket: &Socket) -> Option<Report> {
     let (mut report, with_rooms) = socket.local.take_report()?;
     if with_rooms {
-        let epoch = socket.group.epoch();
         socket.group.with_state(|state| {
             if let Some(session) = state.own_session(&socket.local.id) {
                 report.rooms = session.rooms().map(ToString::to_string).collect();
-                report.rooms_offset = offset(epoch, state.position()).to_string();
+                report.rooms_offset = state.numbering().offset(state.position()).to_string();
             }
         });
     }
@@ -152,7 +151,7 @@ impl Channels {
         }
         let _write_scope = WriteScope::begin();
         for (Socket { local, group, .. }, packet) in ready {
-            local.accept(packet, group.fanned_out(), group.epoch());
+            local.accept(packet, group.fanned_out(), &group.numbering());
         }
     }
 

@@ -191,7 +191,9 @@ impl DeliveryStatus<'_> {
             Fate::Owed { acknowledged: true } => confirmed(),
             Fate::Owed { .. } if !self.view.is_connected(self.session) => self.away(),
             Fate::Owed { .. } => match self.progress {
-                Ok(progress) => describe_progress(progress, event.position),
+                Ok(progress) => {
+                    describe_progress(progress, self.view.numbering().offset(event.position))
+                }
                 Err(why) => return self.unknown("the event", why),
             },
             Fate::Early | Fate::JoinedLater(_) if self.has_failed_on(event) => {
@@ -248,9 +250,9 @@ impl DeliveryStatus<'_> {
     }
 }
 
-/// Describes a connected socket's progress with the event at `position`.
-fn describe_progress(progress: &SocketProgress, position: Position) -> (Severity, String) {
-    match progress.has(position) {
+/// Describes a connected socket's progress with an event.
+fn describe_progress(progress: &SocketProgress, event: Offset) -> (Severity, String) {
+    match progress.has(event) {
         (_, true) => confirmed(),
         (true, false) => (
             Severity::Info,

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use roomcast_cluster::{Cluster, Group, ReadFailure, Wait, offset};
+use roomcast_cluster::{Cluster, Group, ReadFailure, Wait};
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::args;
@@ -171,16 +171,14 @@ impl<'a> Explainer<'a> {
     /// named. Returns the verdict.
     async fn explain_event(&mut self, requested: Offset) -> String {
         let namespace = &self.query.namespace;
-        let Offset { epoch, index, .. } = requested;
-        if !self.group.with_state(|it| it.has_offset(epoch, index)) {
-            let mut groups = self.cluster.groups().iter();
+        let Some(position) = self.group.with_state(|it| it.position_of(requested)) else {
+            let mut groups = (self.cluster.groups().iter()).filter(|it| it.id != self.group.id);
             return match groups.any(|group| group.epoch() == requested.epoch) {
                 true => "this offset belongs to another namespace: specify that namespace",
                 false => "this offset belongs to another cluster, or a restore discarded it",
             }
             .to_owned();
-        }
-        let position = Position::new(requested.index, requested.op);
+        };
         if position > self.view.position() {
             let node = self.cluster.consensus().node_id();
             return format!("this offset is unknown: node {node} has not reached it yet");
@@ -310,5 +308,5 @@ fn event_line(event: &Event, at: Offset) -> Line {
 }
 
 fn offset_of(group: &Group, position: Position) -> Offset {
-    offset(group.epoch(), position)
+    group.numbering().offset(position)
 }

@@ -1,8 +1,8 @@
 //! The delivery progress of this node's sockets, which only this node knows.
 
-use roomcast_cluster::{Cluster, Group, LocalSocket, offset};
+use roomcast_cluster::{Cluster, Group, LocalSocket};
 use roomcast_proto::offset::Offset;
-use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,7 @@ pub(crate) struct SocketProgress {
 
 impl SocketProgress {
     fn of(group: &Group, socket: &LocalSocket) -> Self {
-        let at = |position| offset(group.epoch(), position).to_string();
+        let at = |position| group.numbering().offset(position).to_string();
         let is_live = socket.is_live();
         // A live socket has every event that was fanned out and addressed to it.
         let delivered = match is_live {
@@ -40,11 +40,11 @@ impl SocketProgress {
         }
     }
 
-    /// Returns whether the event at `position` was sent, and whether it is known to have arrived.
-    pub(super) fn has(&self, position: Position) -> (bool, bool) {
+    /// Returns whether an event was sent, and whether it is known to have arrived.
+    pub(super) fn has(&self, event: Offset) -> (bool, bool) {
         let reaches = |text: &str| {
             let offset = text.parse::<Offset>().ok();
-            offset.is_some_and(|at| Position::new(at.index, at.op) >= position)
+            offset.is_some_and(|at| (at.index, at.op) >= (event.index, event.op))
         };
         (reaches(&self.delivered), reaches(&self.arrived))
     }

@@ -111,7 +111,7 @@ impl Io {
         let mut pairs = self.cluster.groups().iter().zip(&changes);
         let is_copy = pairs.all(|(group, change)| {
             let Offset { epoch, index, .. } = change.copied.unwrap_or_default();
-            group.with_state(|it| it.has_offset(epoch, index)) && group.epoch() != change.successor
+            group.with_state(|it| it.has_entry(epoch, index)) && group.epoch() != change.successor
         });
         if !is_copy || changes.len() != groups.len() {
             return Err(conflict(

@@ -16,7 +16,6 @@ use roomcast_platform::traces;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{self, ReplayRequest};
 use roomcast_proto::offset::Offset;
-use roomcast_types::ids::Position;
 use tokio::sync::oneshot;
 
 use super::refusal::{Code, MEMORY_FULL, MEMORY_FULL_MESSAGE, Refusal};
@@ -153,7 +152,7 @@ impl Operation {
             };
             let position = result
                 .ok()
-                .map(|done| Position::new(done.offset.index, done.offset.op));
+                .and_then(|done| group.numbering().position(done.offset));
             let args = match result {
                 Ok(applied) => render(Ok(applied)),
                 Err(error) => {

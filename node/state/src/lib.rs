@@ -79,7 +79,7 @@ pub use group::{
     StateView, TARGETS_MAX, queries, thin,
 };
 pub use group_settings::GraceStatus;
-pub use log::{BUCKET_COUNT, GivenNode, bucket_of, default_table};
+pub use log::{BUCKET_COUNT, GivenNode, Numbering, bucket_of, default_table};
 pub use memory::{MemoryDemand, StateBytes};
 pub use records::{LifecycleKind, LifecycleRecord};
 pub use retention::Removals;

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use crate::api;
 use crate::backend::Backend;
+use crate::clients::jumps;
 use crate::clients::{Order, Phase, ROOMS};
 use crate::cluster::Node;
 use crate::plan::Retention;
@@ -218,7 +219,7 @@ async fn history(
             let is_current = status
                 .groups
                 .get(group)
-                .is_some_and(|it| it.applied >= newest);
+                .is_some_and(|it| jumps::number(group, it.applied) >= newest);
             is_current.then_some(()).ok_or("the node lags")?;
             get(node, &query).await
         };

@@ -26,6 +26,8 @@ pub(crate) struct Book {
     epoch: Option<u64>,
     /// The epoch before the restore. Its offsets may already name other events.
     former_epoch: Option<u64>,
+    /// The acknowledged entries that the restore has discarded.
+    discarded: BTreeSet<u64>,
     /// Whether the log continues copies of disks, whose events keep their offsets.
     pub(crate) continues_copies: bool,
     /// Whether the copies are still starting. Each crash can then cause another epoch.
@@ -54,6 +56,7 @@ impl Book {
             stretches: Vec::new(),
             epoch: None,
             former_epoch: None,
+            discarded: BTreeSet::new(),
             continues_copies: false,
             is_starting: false,
             starting_epochs: BTreeSet::new(),
@@ -84,6 +87,9 @@ impl Book {
                 "P4",
                 format!("{offset} has the epoch from before the restore"),
             );
+        }
+        if self.former_epoch.is_none() && self.discarded.contains(&offset.index) {
+            fail("P4", format!("{offset} names a discarded entry"));
         }
         if self.is_starting {
             self.starting_epochs.insert(offset.epoch);
@@ -164,6 +170,11 @@ impl Book {
             self.oracle.sent(*id, target.clone());
         }
         for (id, (_, outcome)) in self.events.clone() {
+            if let Outcome::Acked(at) = outcome
+                && at.index > through
+            {
+                self.discarded.insert(at.index);
+            }
             match outcome {
                 Outcome::Acked(at) if applied.is_some_and(|last| at.index > last.min(through)) => {
                     self.settled(id, Outcome::Unknown);
@@ -172,6 +183,11 @@ impl Book {
                 outcome => self.settled(id, outcome),
             }
         }
+    }
+
+    /// Expects the epoch from before the restore, because no node has noticed it.
+    pub(crate) fn keep_epoch(&mut self) {
+        (self.epoch, self.is_starting) = (self.former_epoch.take(), false);
     }
 
     /// Describes the events that a subscriber has not received. Any other fault fails the run.

@@ -3,6 +3,7 @@
 //! - `abandoned`: the connections that a client has given up.
 //! - `book`: the record of one namespace.
 //! - `client`: one client's connections.
+//! - `jumps`: the numbers by which offsets name entries.
 //! - `link`: the transports.
 //! - `phone`: a client that resumes by joining with `after`.
 //! - `session`: one client's requests, and the checks of what it receives.
@@ -10,6 +11,7 @@
 mod abandoned;
 pub(crate) mod book;
 mod client;
+pub(crate) mod jumps;
 pub(crate) mod link;
 mod phone;
 mod session;

@@ -11,19 +11,29 @@ use tokio::time::sleep;
 use super::disks::{has_dead_seed, until_redundant};
 use super::restore::{command, stop_all};
 use super::stop;
+use crate::clients::jumps;
 use crate::cluster::{Hold, Node};
 use crate::plan::Step;
 use crate::run::Run;
 use crate::world::disk::{Disk, Image};
 use crate::world::process::End;
-use crate::world::{clock, note, one_in};
+use crate::world::{clock, note, one_in, reached};
 
 type Copies = Vec<(Rc<Disk>, Image)>;
+
+/// How the operator puts the copies back.
+#[derive(Clone, Copy, PartialEq)]
+enum Return {
+    AsNewFiles,
+    AsMarkedVolumes,
+    /// No node can tell this from a restart.
+    AsUnmarkedVolumes,
+}
 
 /// No event and no session may be lost.
 pub(super) async fn move_all(run: &Run) -> Option<()> {
     let (holds, copies) = take(run).await?;
-    put_back(run, copies, false).await;
+    put_back(run, copies, Return::AsNewFiles).await;
     let everything = vec![u64::MAX; run.cluster.setup.groups as usize];
     continue_books(run, &everything, None);
     start_copies(run, holds).await;
@@ -31,6 +41,30 @@ pub(super) async fn move_all(run: &Run) -> Option<()> {
 }
 
 pub(super) async fn roll_back(run: &Run, step: &Step) -> Option<()> {
+    let way = match one_in(2) {
+        true => Return::AsMarkedVolumes,
+        false => Return::AsNewFiles,
+    };
+    let holds = go_back(run, step, way).await?;
+    start_copies(run, holds).await;
+    Some(())
+}
+
+/// The cluster keeps its epochs and the document of the copies.
+pub(super) async fn revert(run: &Run, step: &Step) -> Option<()> {
+    let holds = go_back(run, step, Return::AsUnmarkedVolumes).await?;
+    reached("all volumes reverted without a marker");
+    for book in run.clients.books.borrow_mut().iter_mut() {
+        book.keep_epoch();
+    }
+    drop(holds);
+    until_ready(run).await;
+    crate::document::apply_until_ready(run, &run.cluster.members(), false).await;
+    Some(())
+}
+
+/// Copies all disks, lets the cluster run on, and puts the copies back.
+async fn go_back(run: &Run, step: &Step, way: Return) -> Option<Vec<Hold>> {
     let (holds, copies) = take(run).await?;
     let acknowledged = run.clients.newest_acknowledged();
     let last_entries = last_entries(run, &copies).await;
@@ -38,10 +72,9 @@ pub(super) async fn roll_back(run: &Run, step: &Step) -> Option<()> {
     until_ready(run).await;
     sleep(Duration::from_millis(step.for_ms)).await;
     let holds = stop_all(run, &run.cluster.members()).await;
-    put_back(run, copies, one_in(2)).await;
-    continue_books(run, &last_entries, Some(&acknowledged));
-    start_copies(run, holds).await;
-    Some(())
+    put_back(run, copies, way).await;
+    continue_books(run, &jumps::numbers(&last_entries), Some(&acknowledged));
+    Some(holds)
 }
 
 fn continue_books(run: &Run, last_entries: &[u64], applied: Option<&[u64]>) {
@@ -82,15 +115,17 @@ async fn last_entries(run: &Run, copies: &Copies) -> Vec<u64> {
     furthest
 }
 
-async fn put_back(run: &Run, copies: Copies, keeps_inodes: bool) {
-    note(match keeps_inodes {
-        true => "the operator rolls back all volumes, and marks them",
-        false => "the operator replaces all disks with their copies",
+async fn put_back(run: &Run, copies: Copies, way: Return) {
+    note(match way {
+        Return::AsNewFiles => "the operator replaces all disks with their copies",
+        Return::AsMarkedVolumes => "the operator rolls back all volumes, and marks them",
+        Return::AsUnmarkedVolumes => "the operator rolls back all volumes, and marks none",
     });
+    let keeps_inodes = way != Return::AsNewFiles;
     for (disk, image) in copies {
         disk.was_put_back.set(true);
         disk.write_image(if keeps_inodes { image } else { image.copied() });
-        if keeps_inodes {
+        if way == Return::AsMarkedVolumes {
             run.until("recovery", async || mark(&disk).await).await;
         }
     }

@@ -75,13 +75,14 @@ impl Operator {
 /// Performs an operation, unless the cluster has no node that it could apply to.
 pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
     use Operation::{
-        BackUpAndRestore, BootstrapTwice, LoseMajority, MoveAllDisks, RollBackAllDisks,
+        BackUpAndRestore, BootstrapTwice, LoseMajority, MoveAllDisks, RevertAllVolumes,
+        RollBackAllDisks,
     };
     let operator = &run.operator;
     let _turn = match operation {
         // It takes the write lock after its backup.
         BackUpAndRestore => (None, None),
-        LoseMajority | BootstrapTwice | MoveAllDisks | RollBackAllDisks => {
+        LoseMajority | BootstrapTwice | MoveAllDisks | RollBackAllDisks | RevertAllVolumes => {
             (None, Some(operator.cluster.write().await))
         }
         _ => (Some(operator.cluster.read().await), None),
@@ -108,6 +109,7 @@ pub(crate) async fn perform(run: &Run, operation: Operation, step: &Step) {
         Operation::Upgrade => routine::upgrade(run).await,
         BackUpAndRestore => restore::back_up_and_restore(run, step).await,
         RollBackAllDisks => copies::roll_back(run, step).await,
+        RevertAllVolumes => copies::revert(run, step).await,
         MoveAllDisks => copies::move_all(run).await,
         LoseMajority => restore::lose_majority(run, step).await,
     };

@@ -12,6 +12,7 @@ use super::disks::until_redundant;
 use super::members::restart_stranded;
 use super::{Claim, stop};
 use crate::api::{self, Failure};
+use crate::clients::jumps;
 use crate::cluster::{Flags, Hold, Node};
 use crate::document;
 use crate::plan::Step;
@@ -48,7 +49,7 @@ pub(super) async fn back_up_and_restore(run: &Run, step: &Step) -> Option<()> {
             .await
             .map_err(|error| error.to_string())?;
         note(format!("the operator has a backup from {}", node.name));
-        Ok((acknowledged, last_entries(&output)))
+        Ok((acknowledged, jumps::numbers(&last_entries(&output))))
     };
     let (acknowledged, last_entries) = run.until("liveness", back_up).await;
     for (group, (acknowledged, last)) in acknowledged.iter().zip(&last_entries).enumerate() {
@@ -86,7 +87,7 @@ pub(super) async fn lose_majority(run: &Run, step: &Step) -> Option<()> {
     run.until("P10", says_so).await;
     let status = async || api::status(&survivor).await.ok_or("no status".to_owned());
     let groups = run.until("liveness", status).await.groups;
-    let applied: Vec<u64> = groups.iter().map(|group| group.applied).collect();
+    let applied = jumps::numbers(&Vec::from_iter(groups.iter().map(|group| group.applied)));
     holds.push(stop(run, &survivor, End::Killed).await);
     let data_dir = format!("{}/data", survivor.disk()?.root.display());
     let arguments = [
@@ -141,7 +142,8 @@ async fn restore_all(
         // The machine may lose power at any time after the command has returned.
         member.disk()?.lose_power();
     }
-    run.clients.restored(&last_entries(&output), applied);
+    run.clients
+        .restored(&jumps::numbers(&last_entries(&output)), applied);
     drop(holds);
     restart_stranded(run).await;
     document::apply_again(run).await;

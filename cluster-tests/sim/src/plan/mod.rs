@@ -263,6 +263,8 @@ listed! {
         BackUpAndRestore,
         /// Copies all disks, lets the cluster continue, and puts all copies back.
         RollBackAllDisks,
+        /// Does the same with volume snapshots, and creates no marker.
+        RevertAllVolumes,
         /// Copies all disks, and continues on the copies.
         MoveAllDisks,
         /// Loses a majority of the disks, and recovers from a remaining one.

@@ -190,7 +190,7 @@ impl File {
 
     /// Skips the writes after a random one. The journal keeps the changes of the length.
     fn fail_sync(&mut self) {
-        self.stale_cache = Some(self.cached());
+        self.stale_cache = Some(heap::uncounted(|| self.cached()));
         let written = random(0..self.unsynced.len().max(1) as u64) as usize;
         let skipped = self.unsynced.split_off(written);
         let is_resize = |change: &Change| matches!(change, Change::Resize(_));

@@ -72,6 +72,7 @@ impl<S: Subscriber> Layer<S> for NodeLog {
                 reached(name);
             }
         }
+        crate::clients::jumps::observe(&line);
         crate::checks::log::check(&process, &line);
         if level == Level::ERROR {
             process.last_error.replace(line);

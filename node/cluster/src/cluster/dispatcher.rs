@@ -322,7 +322,9 @@ fn is_supported(command: &Bytes) -> bool {
     };
     let known = command.version == COMMAND_VERSION;
     match command.body {
-        None | Some(Body::Kept(_) | Body::NewEpoch(_) | Body::MemoryLimit(_)) => false,
+        None | Some(Body::Kept(_) | Body::NewEpoch(_) | Body::Jump(_) | Body::MemoryLimit(_)) => {
+            false
+        }
         Some(Body::Batch(batch)) => {
             let batch = Batch::decode(batch);
             known && batch.is_ok_and(|batch| batch.ops.iter().all(|op| op.kind.is_some()))

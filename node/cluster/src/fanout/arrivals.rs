@@ -94,7 +94,8 @@ impl<S: SocketHooks> Fanout<S> {
         self.continue_session(socket);
         let failures = socket.failures.as_ref();
         if let Some(event) = failures.and_then(|failures| failures.undeliverable().last()) {
-            socket.report_undeliverable(self.replica.event_offset(self.replica.epoch(), event));
+            socket
+                .report_undeliverable(self.replica.event_offset(&self.replica.numbering(), event));
         }
     }
 
@@ -137,11 +138,11 @@ impl<S: SocketHooks> Fanout<S> {
                 joins_rooms,
                 ..
             } => {
-                let epoch = self.replica.epoch();
+                let numbering = &self.replica.numbering();
                 let verdict = |loss| resume_rejection.or(loss).map(Err).or(start.map(|_| Ok(())));
                 // A client that has the `pid` has received an earlier CONNECT with the loss.
                 let unread_loss = loss.filter(|_| attach.pid != socket.pid);
-                let connect = socket.connect_frames(verdict(unread_loss), *has_marker, epoch);
+                let connect = socket.connect_frames(verdict(unread_loss), *has_marker, numbering);
                 match is_gated {
                     true => socket.gate(connect),
                     false => socket.send_now(&connect),
@@ -153,7 +154,7 @@ impl<S: SocketHooks> Fanout<S> {
                     let has_joined = *joins_rooms && start.is_none();
                     let rooms = rooms_without_gap(&rooms, removals);
                     let removed = removed_by_server(removals);
-                    socket.announce_session(verdict(loss), &rooms, &removed, has_joined, epoch);
+                    socket.announce_session(verdict(loss), &rooms, &removed, has_joined, numbering);
                 }
             }
             Opening::Moved {
@@ -169,7 +170,7 @@ impl<S: SocketHooks> Fanout<S> {
             }
         }
         if !is_planted("removal-not-replayed") {
-            socket.announce_stored_removals(removals, self.replica.epoch());
+            socket.announce_stored_removals(removals, &self.replica.numbering());
         }
         self.remove(socket.id);
         self.live.increment(1.0);
@@ -199,8 +200,8 @@ impl<S: SocketHooks> Fanout<S> {
                 source: Source::SERVER,
                 ..Event::clone(event)
             };
-            let (epoch, payloads) = (self.replica.epoch(), &self.progress.payloads);
-            let mut encoded = Encoded::new(event, epoch, self.parser, payloads);
+            let (numbering, payloads) = (self.replica.numbering(), &self.progress.payloads);
+            let mut encoded = Encoded::new(event, numbering, self.parser, payloads);
             let own_rooms = || {
                 self.replica.with_state(|state| {
                     let session = state.own_session(&socket.id);

@@ -33,7 +33,7 @@ use crate::replica::Replica;
 use crate::replica::history::History;
 use crate::replica::queries::Queries;
 use crate::replica::remote::Wait;
-use crate::socket::encoded::{Encoded, replayed_offset};
+use crate::socket::encoded::Encoded;
 use crate::socket::meta::MetaView;
 use crate::socket::trials::Treatment;
 use crate::socket::{Advanced, Interrupted, LocalSocket};
@@ -183,7 +183,13 @@ impl CatchUp {
     }
 
     fn encoded<'a>(&'a self, event: &'a Event, epoch: u64) -> Encoded<'a> {
-        Encoded::new(event, epoch, self.socket.parser, &self.progress.payloads)
+        let numbering = self.replica.numbering().with_epoch(epoch);
+        Encoded::new(
+            event,
+            numbering,
+            self.socket.parser,
+            &self.progress.payloads,
+        )
     }
 
     /// Delivers events, and advances the cursor after each one.
@@ -200,7 +206,7 @@ impl CatchUp {
             }
             let own = self
                 .replica
-                .event_offset(self.replica.epoch(), event.position);
+                .event_offset(&self.replica.numbering(), event.position);
             let mut encoded = self.encoded(&event, own.epoch);
             let own_rooms = || session.rooms_at(&event.rooms, event.position);
             let view = MetaView::of(&self.socket, &event, own_rooms);
@@ -252,8 +258,9 @@ impl CatchUp {
                 let Some(rooms) = session.replayed_rooms(join, &event) else {
                     continue;
                 };
-                let at = replayed_offset(self.replica.epoch(), point(event.position));
-                let own = self.replica.event_offset(at.offset.epoch, event.position);
+                let numbering = self.replica.numbering();
+                let at = point(event.position).offset(&numbering);
+                let own = self.replica.event_offset(&numbering, event.position);
                 let view = MetaView::of(socket, &event, || rooms);
                 let shows_sender = view.as_ref().is_some_and(MetaView::shows_sender);
                 let treatment = caution.examine((&event, join), shows_sender)?;
@@ -289,7 +296,7 @@ impl CatchUp {
         if rooms.is_empty() {
             return Ok(());
         }
-        let at = replayed_offset(self.replica.epoch(), point);
+        let at = point.offset(&self.replica.numbering());
         let notice = self
             .socket
             .notice("roomcast:gap", &json!({ "rooms": rooms }), at);

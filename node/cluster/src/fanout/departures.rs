@@ -27,7 +27,7 @@ impl<S: SocketHooks> Fanout<S> {
                 ..
             } if self.has(socket, owner) => {
                 if let Some(member) = self.remove(socket) {
-                    member.kick(close, SERVER_DISCONNECT, self.replica.epoch());
+                    member.kick(close, SERVER_DISCONNECT, &self.replica.numbering());
                 }
             }
             Effect::Revoked { socket, owner, .. } if self.has(socket, owner) => {
@@ -38,7 +38,7 @@ impl<S: SocketHooks> Fanout<S> {
                 if self.has(socket, owner)
                     && let Some(member) = self.remove(socket)
                 {
-                    member.kick(false, "too_many_sessions", self.replica.epoch());
+                    member.kick(false, "too_many_sessions", &self.replica.numbering());
                 }
             }
             Effect::Excluded {
@@ -78,7 +78,7 @@ impl<S: SocketHooks> Fanout<S> {
             return;
         };
         if let Some((reason, close)) = reason {
-            socket.close_with_reason(reason, close, self.replica.epoch());
+            socket.close_with_reason(reason, close, &self.replica.numbering());
         }
         socket.stop();
     }
@@ -88,7 +88,7 @@ impl<S: SocketHooks> Fanout<S> {
         if !matches!(fence, Fence::Closed) {
             self.end(id, Some((fence.code(), CloseReason::Fenced)));
         } else if let Some(socket) = self.remove(id).filter(|socket| !socket.is_stopped()) {
-            socket.end_resumable(fence.code(), Kick::Socket, self.replica.epoch());
+            socket.end_resumable(fence.code(), Kick::Socket, &self.replica.numbering());
         }
     }
 
@@ -105,7 +105,11 @@ impl<S: SocketHooks> Fanout<S> {
         {
             probe!("socket fenced during its replay", !socket.is_live());
             if is_takeover && !socket.is_stopped() {
-                return socket.end_resumable("taken_over", Kick::Takeover, self.replica.epoch());
+                return socket.end_resumable(
+                    "taken_over",
+                    Kick::Takeover,
+                    &self.replica.numbering(),
+                );
             }
             socket.stop();
             socket.session.close(CloseReason::Fenced);

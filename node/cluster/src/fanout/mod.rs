@@ -38,7 +38,6 @@ use crate::propose::completion::{Completion, DecidedBy};
 use crate::propose::lease::Lease;
 use crate::propose::pending::PendingBatches;
 use crate::propose::result::{OperationError, result_of};
-use crate::replica::offset;
 use crate::replica::{Applied, Replica};
 use crate::socket::encoded::Encoded;
 use crate::socket::meta::MetaView;
@@ -402,7 +401,7 @@ impl<S: SocketHooks> Fanout<S> {
             && !is_planted("delivery-after-leave")
         {
             if local.meta.is_some() {
-                local.announce_removal(at, rooms, self.replica.epoch());
+                local.announce_removal(at, rooms, &self.replica.numbering());
             }
             self.index.leave(socket, rooms);
         }
@@ -429,8 +428,9 @@ impl<S: SocketHooks> Fanout<S> {
     }
 
     fn deliver(&mut self, event: &Arc<Event>) {
-        let epoch = self.replica.epoch();
-        let mut encoded = Encoded::new(event, epoch, self.parser, &self.progress.payloads);
+        let numbering = self.replica.numbering();
+        let offset = numbering.offset(event.position);
+        let mut encoded = Encoded::new(event, numbering, self.parser, &self.progress.payloads);
         let mut delivered = 0_u64;
         let began = Instant::now();
         let is_suspect = LazyCell::new(|| event.request.is_none() && may_exceed_parser(event));
@@ -448,12 +448,11 @@ impl<S: SocketHooks> Fanout<S> {
             });
         self.deliveries.increment(delivered);
         self.latency.scanned(began, delivered);
-        self.latency
-            .delivered(offset(epoch, event.position), event, delivered);
+        self.latency.delivered(offset, event, delivered);
     }
 
     fn emit(&mut self, event: Arc<Event>, class: UnloggedClass) {
-        let mut stamped = Stamped::new(Arc::clone(&event), self.replica.epoch(), self.parser);
+        let mut stamped = Stamped::new(Arc::clone(&event), self.replica.numbering(), self.parser);
         let (mut delivered, mut dropped) = (0_u64, 0_u64);
         let began = Instant::now();
         let is_suspect = LazyCell::new(|| may_exceed_parser(&event));
@@ -506,7 +505,7 @@ fn deliver_to(
 ) -> bool {
     let request = event.request.as_ref().map(|request| request.number);
     if request == Some(PACKET_REQUEST) {
-        socket.accept_logged(event, encoded.epoch);
+        socket.accept_logged(event, &encoded.numbering);
         return false;
     }
     socket.deliver(event.position, request, |ack_id| match (meta, ack_id) {

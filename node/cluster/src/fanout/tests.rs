@@ -405,7 +405,7 @@ fn outcomes_carry_their_positions_in_log_order() {
     entry(&mut fanout, 5, effects);
     let outcomes: Vec<_> = outcomes.lock().values().copied().collect();
     let completed = |at, is_duplicate| Completed {
-        offset: offset(0, at),
+        offset: crate::testing::numbering(0).offset(at),
         is_duplicate,
         joined: None,
     };

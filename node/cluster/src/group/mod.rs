@@ -21,7 +21,7 @@ use roomcast_proto::socketio::Parser;
 use roomcast_raft::{Consensus, ProposeError};
 use roomcast_state::queries::Query;
 use roomcast_state::thin::LocalState;
-use roomcast_state::{Event, RecentRequests};
+use roomcast_state::{Event, Numbering, RecentRequests};
 use roomcast_types::ids::{Entropy, GroupId, Incarnation, NodeId, Position, SocketId};
 use roomcast_types::limits;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -109,12 +109,12 @@ pub(crate) struct GroupSetup {
 }
 
 impl GroupSetup {
-    fn leadership(&self, replica: WholeReplica) -> Arc<Leadership> {
+    fn leadership(&self, replica: WholeReplica, lease: &Arc<Lease>) -> Arc<Leadership> {
         Arc::new(Leadership::new(
             Arc::clone(&self.replicas),
             Arc::clone(&self.window),
             self.consensus.clone(),
-            replica,
+            (replica, Arc::clone(lease)),
             self.settings.clone(),
             self.entropy.clone(),
             self.supported_level,
@@ -145,7 +145,7 @@ impl Group {
         let progress = Arc::new(Progress::default());
         let history = History::new(id, setup.consensus.clone(), Arc::clone(&replica));
         let queries = Arc::new(Queries::new(Arc::clone(&replica), history.clone()));
-        let leadership = replica.whole().map(|whole| setup.leadership(whole));
+        let leadership = replica.whole().map(|whole| setup.leadership(whole, &lease));
         let (submissions, submitted) = Submissions::new(setup.writes.clone());
         let submissions = Arc::new(submissions);
         let (inbox, inbox_receiver) = mpsc::channel(2 * limits::FANOUT_ASKS_MAX);
@@ -300,6 +300,12 @@ impl Group {
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.replica.epoch()
+    }
+
+    /// Converts between offsets and the positions that this node has applied so far.
+    #[must_use]
+    pub fn numbering(&self) -> Numbering {
+        self.replica.numbering()
     }
 
     /// Everything up to here has been fanned out to this node's sockets.

@@ -3,6 +3,10 @@
 //! The leader first opens the log: it bootstraps it, raises it to a served feature level, and
 //! starts a new epoch after a rollback. Until then it appends nothing else.
 //!
+//! A leader whose process has never had a lease cannot rule out that all disks were reverted. It
+//! therefore begins its term with a jump of the offsets (`node/state/src/log/numbering.rs`). Any
+//! other leader has been registered after such a jump, or has been running all along.
+//!
 //! The leader stamps commands with log time. It tracks the producers' leases in memory, and
 //! proposes ticks while a timer is due or the state has a backlog.
 //!
@@ -12,6 +16,7 @@
 //! A new leader knows nothing about earlier renewals, so it grants every incarnation a full lease.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -21,7 +26,7 @@ use roomcast_platform::clock::unix_ms;
 use roomcast_platform::edge::{is_planted, tuned};
 use roomcast_platform::probe;
 use roomcast_proto::command::{
-    Command, Detach, Founding, MemoryLimit, NewEpoch, RaiseLevel, Settings, command::Body,
+    Command, Detach, Founding, Jump, MemoryLimit, NewEpoch, RaiseLevel, Settings, command::Body,
 };
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_raft::{Consensus, ProposeError};
@@ -32,6 +37,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::admission::{BatchId, GroupGrants, Sequence};
 use super::encode;
+use super::lease::Lease;
 use super::lease_table::LeaseTable;
 use super::rounds::{HeldBatch, Rounds};
 use super::state_memory::{Capacities, due_limit};
@@ -59,6 +65,10 @@ pub(crate) struct Leadership {
     entropy: Entropy,
     /// The highest feature level that this node agrees to.
     supported_level: u32,
+    /// This node's own lease.
+    lease: Arc<Lease>,
+    /// The last term whose entries needed no further jump.
+    numbered_term: AtomicU64,
     clock: Mutex<LogClock>,
     /// Ensures that commands are proposed in the order in which they were stamped.
     order: tokio::sync::Mutex<()>,
@@ -128,7 +138,7 @@ impl Leadership {
         groups: Arc<[Arc<Replica>]>,
         window: Arc<Window>,
         consensus: Consensus,
-        replica: WholeReplica,
+        (replica, lease): (WholeReplica, Arc<Lease>),
         settings: Settings,
         entropy: Entropy,
         supported_level: u32,
@@ -141,6 +151,8 @@ impl Leadership {
             settings,
             entropy,
             supported_level,
+            lease,
+            numbered_term: AtomicU64::new(0),
             clock: Mutex::new(LogClock::new()),
             order: tokio::sync::Mutex::new(()),
             admission: GroupGrants::new(window),
@@ -346,7 +358,11 @@ impl Leadership {
             wall_ms: unix_ms(),
             ..Command::default()
         };
-        let stamped = commands.iter().map(|command| {
+        let has_epoch = self.replica.epoch() != 0;
+        let jump = (has_epoch && is_served)
+            .then(|| self.due_jump(term))
+            .flatten();
+        let stamped = jump.iter().chain(commands.iter().copied()).map(|command| {
             // Encoded protobuf messages merge by concatenation: the payload is not decoded here.
             let entry = [&stamp.encode_to_vec(), &command[..]].concat();
             // The first entry carries the whole time.
@@ -355,7 +371,24 @@ impl Leadership {
         });
         let index = self.consensus.append(self.group, stamped.collect()).await?;
         self.clock.lock().stamp(term, elapsed);
+        // A log without an epoch is about to get a random one, which no earlier offset has.
+        if jump.is_some() || !has_epoch {
+            self.numbered_term.store(term, Ordering::Relaxed);
+        }
         Ok(index)
+    }
+
+    /// The jump that must precede this node's first command in a term.
+    fn due_jump(&self, term: u64) -> Option<Bytes> {
+        let is_numbered = self.numbered_term.load(Ordering::Relaxed) == term;
+        if is_numbered || self.lease.was_granted() || is_planted("restart-keeps-offsets") {
+            return None;
+        }
+        let number = self.replica.read(|state| {
+            let index = state.position().index;
+            (state.numbering()).jump_target(index, unix_ms(), self.entropy.bits64())
+        });
+        Some(encode(Body::Jump(Jump { number })))
     }
 
     /// The epoch that the log must start before it accepts operations again.

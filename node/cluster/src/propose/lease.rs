@@ -30,6 +30,7 @@ struct LeaseState {
     open: VecDeque<Renewal>,
     /// The lease duration from the cluster settings; `None` until they are first read.
     length: Option<Duration>,
+    was_granted: bool,
 }
 
 /// A renewal that succeeded.
@@ -57,6 +58,7 @@ impl Lease {
             renewed: None,
             open: VecDeque::new(),
             length: None,
+            was_granted: false,
         };
         Self {
             state: Mutex::new(state),
@@ -69,6 +71,12 @@ impl Lease {
         let mut state = self.state.lock();
         state.renewed = Some(Instant::now());
         state.open.clear();
+        state.was_granted = true;
+    }
+
+    /// Whether the log has registered an incarnation of this process.
+    pub(crate) fn was_granted(&self) -> bool {
+        self.state.lock().was_granted
     }
 
     /// Records a successful renewal. It takes effect only once this node has applied as much as the

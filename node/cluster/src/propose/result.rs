@@ -6,8 +6,8 @@ use roomcast_state::{Fence, OpResult, Refusal};
 use roomcast_types::ids::Position;
 
 use super::completion::DecidedBy;
+use crate::replica::Replica;
 use crate::replica::remote::ReadFailure;
-use crate::replica::{Replica, offset};
 
 /// The result of an operation.
 pub type OperationResult = Result<Completed, OperationError>;
@@ -97,9 +97,9 @@ pub(crate) fn result_of(
     position: Position,
     result: OpResult,
 ) -> OperationResult {
-    let epoch = replica.epoch();
+    let numbering = replica.numbering();
     let mut completed = Completed {
-        offset: offset(epoch, position),
+        offset: numbering.offset(position),
         is_duplicate: false,
         joined: None,
     };
@@ -107,13 +107,13 @@ pub(crate) fn result_of(
         OpResult::Done | OpResult::Resume(_) => {}
         OpResult::Joined(join) => {
             completed.joined = Some(Joined {
-                offset: offset(epoch, join.start),
+                offset: numbering.offset(join.start),
                 complete: join.complete
                     || is_planted("join-hides-gap") && !join.replaying.is_empty(),
             });
         }
         OpResult::Duplicate { first } => {
-            completed.offset = replica.event_offset(epoch, first);
+            completed.offset = replica.event_offset(&numbering, first);
             completed.is_duplicate = true;
         }
         OpResult::Refused(refusal) => return Err(error_of(refusal)),

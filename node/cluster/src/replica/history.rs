@@ -38,6 +38,7 @@ use roomcast_platform::edge::is_planted;
 use roomcast_platform::memory::Reservation;
 use roomcast_platform::metrics;
 use roomcast_proto::command::{Op, op::Kind};
+use roomcast_proto::offset::Offset;
 use roomcast_proto::peer::LoggedEvent;
 use roomcast_raft::Consensus;
 use roomcast_state::{Event, StateView};
@@ -90,7 +91,7 @@ struct Read {
     /// In the order of reading.
     positions: Vec<Position>,
     namespace: Arc<str>,
-    epoch: u64,
+    log_id: u64,
     wait: Wait,
 }
 
@@ -155,6 +156,35 @@ impl History {
         timeout(READ_WAIT_DEADLINE, reached).await == Ok(true)
     }
 
+    /// Waits until an offset is applied, and returns its position. Returns `None` at once if the
+    /// offset is discarded or from another log.
+    ///
+    /// # Errors
+    /// On timeout.
+    pub async fn position_of(&self, offset: Offset) -> Result<Option<Position>, ReadFailure> {
+        let find = || self.replica.with_state(|state| state.position_of(offset));
+        let mut applied = self.replica.applied();
+        let reached = async {
+            while let Some(position) = find() {
+                // A jump that this node has yet to apply changes the position.
+                let moved = async { drop(applied.wait_for(|_| find() != Some(position)).await) };
+                let is_running = tokio::select! {
+                    biased;
+                    is_reached = self.consensus.reaches(self.group, position.index) => is_reached,
+                    () = moved => true,
+                };
+                if !is_running {
+                    return Err(ReadFailure::Unavailable);
+                } else if find() == Some(position) {
+                    return Ok(Some(position));
+                }
+            }
+            Ok(None)
+        };
+        let reached = timeout(READ_WAIT_DEADLINE, reached).await;
+        reached.unwrap_or(Err(ReadFailure::Unavailable))
+    }
+
     /// Like [`Self::reaches`], for the read of a node that can ask another replica.
     pub(crate) async fn reaches_for_peer(&self, index: u64) -> Result<(), Status> {
         self.replica.check_served()?;
@@ -181,7 +211,7 @@ impl History {
             let read = Read {
                 positions: positions.to_vec(),
                 namespace: namespace.into(),
-                epoch: self.replica.epoch(),
+                log_id: self.replica.numbering().log_id(),
                 wait,
             };
             let page = in_task(Arc::clone(self).read_merged(read));

@@ -101,7 +101,7 @@ impl IdleStreams {
         let Some(through) = self.through else {
             return;
         };
-        // A new epoch or a fence ends streams.
+        // A new epoch or a fence ends streams, and a jump changes their offsets.
         if entry.changes_header {
             return self.wake_all();
         }

@@ -109,7 +109,7 @@ impl Replica {
     }
 
     fn offset_of(&self, position: Position) -> Offset {
-        self.event_offset(self.epoch(), position)
+        self.event_offset(&self.numbering(), position)
     }
 }
 

@@ -47,7 +47,7 @@ use roomcast_proto::offset::Offset;
 use roomcast_raft::{Committed, EffectsApplied, FrozenState, RestoreError, StateMachine};
 use roomcast_state::thin::{LocalState, Page};
 use roomcast_state::{
-    AppliedEntry, Effect, GroupState, RecentRequests, StateBytes, StateView, WindowCuts,
+    AppliedEntry, Effect, GroupState, Numbering, RecentRequests, StateBytes, StateView, WindowCuts,
 };
 use roomcast_types::ids::{GroupId, NodeId, Position, SocketId};
 use tokio::sync::futures::Notified;
@@ -105,8 +105,8 @@ pub struct Replica {
     pub(crate) updates: Opaque<Updates>,
     /// Lock it after the state, never before.
     pub(crate) idle_streams: Opaque<parking_lot::Mutex<IdleStreams>>,
-    /// The Raft log's epoch; 0 before the bootstrap entry.
-    epoch: AtomicU64,
+    /// Lock it last. It is never older than a state that its reader has seen.
+    numbering: Opaque<RwLock<Numbering>>,
     effects: Opaque<mpsc::Sender<Applied>>,
     /// The bytes that were reported since `effects` was last empty, and their limit.
     queued_bytes: AtomicUsize,
@@ -158,7 +158,7 @@ impl Replica {
             header: Opaque::new(RwLock::new(HeaderCopy::of(&LocalState::default()))),
             updates: Opaque::new(Updates::default()),
             idle_streams: Opaque::new(parking_lot::Mutex::default()),
-            epoch: AtomicU64::new(0),
+            numbering: Opaque::new(RwLock::default()),
             effects: Opaque::new(effects),
             queued_bytes: AtomicUsize::new(0),
             queued_bytes_max: AtomicUsize::new(usize::MAX),
@@ -345,7 +345,13 @@ impl Replica {
     /// The Raft log's epoch; 0 before bootstrap.
     #[must_use]
     pub fn epoch(&self) -> u64 {
-        self.epoch.load(Ordering::Acquire)
+        self.numbering.read().epoch()
+    }
+
+    /// Converts between offsets and the positions that are applied so far.
+    #[must_use]
+    pub fn numbering(&self) -> Numbering {
+        self.numbering.read().clone()
     }
 
     /// Rejects another node's read before the bootstrap entry, and during a migration.
@@ -357,11 +363,25 @@ impl Replica {
         }
     }
 
-    /// The offset of a stored event that was read in `epoch`. An event from copies of disks keeps
-    /// the offset that it was published with.
-    pub fn event_offset(&self, epoch: u64, position: Position) -> Offset {
+    /// The offset of a stored event that was read with `numbering`. An event from copies of disks
+    /// keeps the offset that it was published with.
+    pub fn event_offset(&self, numbering: &Numbering, position: Position) -> Offset {
         let kept = self.state.read().kept_epoch(position.index);
-        offset(kept.unwrap_or(epoch), position)
+        let epoch = kept.unwrap_or(numbering.epoch());
+        Offset {
+            epoch,
+            ..numbering.offset(position)
+        }
+    }
+
+    fn follow_numbering(&self, state: &StateView) {
+        let (numbering, position) = (state.numbering(), state.position());
+        let number = numbering.offset(position).index;
+        let previous = std::mem::replace(&mut *self.numbering.write(), numbering);
+        if previous.offset(position).index != number {
+            let (group, index) = (self.group, position.index);
+            tracing::info!(group, index, number, "offsets jump after a restart");
+        }
     }
 
     fn apply_one(&self, committed: &Committed) -> AppliedEntry {
@@ -382,8 +402,7 @@ impl Replica {
                 *self.state_bytes.lock() = state.state_bytes();
                 if entry.changes_header {
                     self.migration.applied(state);
-                    self.epoch
-                        .store(state.epoch().unwrap_or(0), Ordering::Release);
+                    self.follow_numbering(state);
                 }
                 self.updates.applied(state, &entry);
                 self.idle_streams.lock().applied(state, &entry);
@@ -462,8 +481,7 @@ impl StateMachine for Replica {
         let state = decoded
             .await
             .map_err(|error| RestoreError(error.to_string()))??;
-        self.epoch
-            .store(state.epoch().unwrap_or(0), Ordering::Release);
+        *self.numbering.write() = state.numbering();
         let index = state.position().index;
         *self.state_bytes.lock() = state.state_bytes();
         let updates = self.updates.restored(&state);
@@ -501,14 +519,14 @@ impl StateMachine for Replica {
         let (entries, before, index) = {
             let mut state = self.state.write();
             let before = state.position().index;
-            let misplaced = || RestoreError("a page of effects is out of order".to_owned());
+            let misplaced =
+                || RestoreError("a page of effects does not follow the state".to_owned());
             let entries = state.apply_page(page).ok_or_else(misplaced)?;
             if let Some(copies) = &*self.copies {
                 copies.follow(&mut state, is_start);
             }
-            self.epoch
-                .store(state.epoch().unwrap_or(0), Ordering::Release);
             if has_header {
+                *self.numbering.write() = state.numbering();
                 self.copy_header(&state);
             }
             if is_start {
@@ -563,15 +581,6 @@ impl FrozenState for Frozen {
 
     fn seeded_hash(&self, seed: u64) -> u64 {
         self.0.digest(seed).digest()
-    }
-}
-
-/// Converts a log position to the offset that clients see.
-pub fn offset(epoch: u64, position: Position) -> Offset {
-    Offset {
-        epoch,
-        index: position.index,
-        op: position.op,
     }
 }
 

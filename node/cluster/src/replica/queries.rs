@@ -173,7 +173,7 @@ impl Queries {
         let request = QueryRequest {
             header: Some(peers.header(node)),
             group: self.history.group,
-            epoch: self.replica.epoch(),
+            log_id: self.replica.numbering().log_id(),
             index_min: self.index_min(),
             query,
         };
@@ -221,7 +221,7 @@ impl Queries {
         };
         let needs_thread = is_unpaged || turn.is_some();
         let view = self.replica.whole_view();
-        let view = view.filter(|view| view.epoch().unwrap_or(0) == request.epoch);
+        let view = view.filter(|view| view.numbering().log_id() == request.log_id);
         let view =
             view.ok_or_else(|| Status::unavailable("this node has no replica of that log"))?;
         let index = view.position().index;

@@ -5,19 +5,17 @@ use std::sync::Arc;
 
 use roomcast_engine::Frames;
 use roomcast_proto::offset::ResumeOffset;
-use roomcast_state::ReplayPoint;
+use roomcast_state::{Numbering, ReplayPoint};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 
 use super::ack_requests::{OpenAckRequests, PendingAck};
 use super::acks::Operations;
 use super::channel::Channel;
-use super::encoded::replayed_offset;
 use super::quota::FrameQuota;
 use super::receipt::Receipt;
 use super::reorder_buffer::ReorderBuffer;
 use super::unlogged::HeldTransients;
-use crate::replica::offset;
 
 /// The quota for frames that cannot be replayed.
 const HELD: FrameQuota = FrameQuota::new(
@@ -120,10 +118,10 @@ impl Delivery {
     }
 
     /// Returns the offset with which a client resumes after everything that is in the outbox.
-    pub(super) fn offset(&self, epoch: u64) -> ResumeOffset {
+    pub(super) fn offset(&self, numbering: &Numbering) -> ResumeOffset {
         match self.within_replay() {
-            Some(point) => replayed_offset(epoch, point),
-            None => offset(epoch, self.delivered).into(),
+            Some(point) => point.offset(numbering),
+            None => numbering.offset(self.delivered).into(),
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 
 use roomcast_engine::{CloseReason, Frames, PushError};
 use roomcast_platform::edge;
+use roomcast_state::Numbering;
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::time::timeout;
@@ -84,14 +85,14 @@ impl LocalSocket {
     }
 
     /// Disconnects the socket. DISCONNECT is the last packet that its client receives.
-    pub(crate) fn kick(self: &Arc<Self>, close: bool, reason: &str, epoch: u64) {
+    pub(crate) fn kick(self: &Arc<Self>, close: bool, reason: &str, numbering: &Numbering) {
         let kick = if close {
             Kick::Connection
         } else {
             Kick::Socket
         };
         self.open_gate();
-        let mut last = self.last_frames(reason, epoch);
+        let mut last = self.last_frames(reason, numbering);
         match self.stop_with_backlog(&mut last) {
             Some(backlog) => drop(edge::spawn(Arc::clone(self).flush(backlog, kick))),
             None => {

@@ -6,17 +6,16 @@ use roomcast_engine::{Frames, SessionHandle};
 use roomcast_proto::engineio::Messages;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::{Parser, v2};
-use roomcast_state::{Event, ReplayPoint};
+use roomcast_state::{Event, Numbering};
 
 use super::meta::MetaView;
 use super::payloads::{Additions, EventEncoder, LoggedPayloads, Variants};
-use crate::replica::offset;
 
 /// The lazily built encodings of one logged event.
 #[derive(Debug)]
 pub(crate) struct Encoded<'a> {
     event: &'a Event,
-    pub(crate) epoch: u64,
+    pub(crate) numbering: Numbering,
     payloads: &'a LoggedPayloads,
     encoder: EventEncoder,
     stamped: Option<Arc<Frames>>,
@@ -29,13 +28,13 @@ pub(crate) struct Encoded<'a> {
 impl<'a> Encoded<'a> {
     pub(crate) fn new(
         event: &'a Event,
-        epoch: u64,
+        numbering: Numbering,
         parser: Parser,
         payloads: &'a LoggedPayloads,
     ) -> Self {
         Self {
             event,
-            epoch,
+            numbering,
             payloads,
             encoder: EventEncoder::new(parser),
             stamped: None,
@@ -52,12 +51,12 @@ impl<'a> Encoded<'a> {
             &mut self.plain
         };
         slot.get_or_insert_with(|| {
-            let at = offset(self.epoch, self.event.position);
+            let at = self.numbering.offset(self.event.position);
             let additions = Additions {
                 offset: recoverable.then(|| at.to_string()),
                 ..Additions::default()
             };
-            let logged = Some((self.payloads, self.epoch));
+            let logged = Some((self.payloads, self.numbering.log_id()));
             self.encoder.frames(self.event, logged, &additions)
         })
         .clone()
@@ -90,7 +89,7 @@ impl<'a> Encoded<'a> {
             offset: stamp.map(|at| at.to_string()),
             ack_id: None,
         };
-        let logged = Some((self.payloads, self.epoch));
+        let logged = Some((self.payloads, self.numbering.log_id()));
         self.encoder.frames(self.event, logged, &additions)
     }
 
@@ -100,7 +99,7 @@ impl<'a> Encoded<'a> {
         is_stamped: bool,
         ack_id: Option<u32>,
     ) -> Arc<Frames> {
-        let (event, at) = (self.event, offset(self.epoch, self.event.position));
+        let (event, at) = (self.event, self.numbering.offset(self.event.position));
         let variant = (view, is_stamped, ack_id);
         self.variants.get_or_build(variant, |(view, ..)| {
             let additions = Additions {
@@ -111,20 +110,9 @@ impl<'a> Encoded<'a> {
                 offset: is_stamped.then(|| at.to_string()),
                 ack_id,
             };
-            let logged = Some((self.payloads, self.epoch));
+            let logged = Some((self.payloads, self.numbering.log_id()));
             self.encoder.frames(event, logged, &additions)
         })
-    }
-}
-
-/// Converts a point within a join replay to the offset that clients see.
-pub(crate) fn replayed_offset(
-    epoch: u64,
-    ReplayPoint { join, event }: ReplayPoint,
-) -> ResumeOffset {
-    ResumeOffset {
-        offset: offset(epoch, join),
-        replayed: Some((event.index, event.op)),
     }
 }
 
@@ -148,7 +136,7 @@ mod tests {
     /// These events are small, so they leave nothing in the shared payloads.
     fn encoded(event: &Event, parser: Parser) -> Encoded<'_> {
         static PAYLOADS: LazyLock<LoggedPayloads> = LazyLock::new(LoggedPayloads::default);
-        Encoded::new(event, 35, parser, &PAYLOADS)
+        Encoded::new(event, crate::testing::numbering(35), parser, &PAYLOADS)
     }
 
     fn text(frames: &Frames) -> &str {
@@ -244,7 +232,8 @@ mod tests {
             let binary: usize = event.attachments.iter().map(bytes::Bytes::len).sum();
             for parser in [Parser::Json, Parser::Msgpack] {
                 let payloads = LoggedPayloads::default();
-                let frames = Encoded::new(&event, 35, parser, &payloads).frames(mutator.one_in(2));
+                let frames = Encoded::new(&event, crate::testing::numbering(35), parser, &payloads)
+                    .frames(mutator.one_in(2));
                 assert!(frames.len() < 200 + binary + 10 * event.event.len());
             }
             true

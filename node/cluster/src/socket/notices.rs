@@ -13,7 +13,7 @@ use roomcast_platform::edge;
 use roomcast_proto::offset::ResumeOffset;
 use roomcast_proto::socketio::Outgoing;
 use roomcast_proto::version;
-use roomcast_state::ResumeRefusal;
+use roomcast_state::{Numbering, ResumeRefusal};
 use roomcast_types::limits;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,6 @@ use super::delivery::Delivery;
 use super::disconnect::Kick;
 use super::encoded::connect_response;
 use super::local::LocalSocket;
-use crate::replica::offset;
 
 /// Precedes DISCONNECT.
 const DISCONNECT: &str = "roomcast:disconnect";
@@ -46,11 +45,16 @@ type Resume = Option<Result<(), ResumeRefusal>>;
 impl LocalSocket {
     /// Builds the response to CONNECT. It has the real `pid` only if events carry offsets, because
     /// some libraries would take an event's last argument for one.
-    pub fn connect_frames(&self, resume: Resume, has_marker: bool, epoch: u64) -> Arc<Frames> {
+    pub fn connect_frames(
+        &self,
+        resume: Resume,
+        has_marker: bool,
+        numbering: &Numbering,
+    ) -> Arc<Frames> {
         let resume = resume.map(|verdict| match verdict {
             Ok(()) => format!(
                 r#"{{"ok":true,"from":"{}"}}"#,
-                self.delivery.lock().offset(epoch)
+                self.delivery.lock().offset(numbering)
             ),
             Err(reason) => format!(r#"{{"ok":false,"reason":"{}"}}"#, reason.word()),
         });
@@ -76,7 +80,7 @@ impl LocalSocket {
         rooms: &[Arc<str>],
         removed: &[Arc<str>],
         has_joined: bool,
-        epoch: u64,
+        numbering: &Numbering,
     ) {
         let prefix = if self.recoverable {
             ""
@@ -97,7 +101,7 @@ impl LocalSocket {
             session["identity_hash"] = identity_hash(identity).into();
         }
         if has_joined {
-            session["offset"] = self.delivery.lock().offset(epoch).to_string().into();
+            session["offset"] = self.delivery.lock().offset(numbering).to_string().into();
         }
         if reason.is_none() || has_joined {
             session["rooms"] = self.shown_rooms(rooms).collect();
@@ -105,17 +109,17 @@ impl LocalSocket {
         if self.meta.is_some() && self.shown_rooms(removed).next().is_some() {
             session["removed"] = self.shown_rooms(removed).collect();
         }
-        self.notify("roomcast:session", &session, epoch);
+        self.notify("roomcast:session", &session, numbering);
     }
 
     /// Disconnects a socket whose session continues, and tells any client the reason. Buffered
     /// frames are dropped, because their offsets can follow events that the client lacks.
-    pub(crate) fn end_resumable(self: &Arc<Self>, reason: &str, kick: Kick, epoch: u64) {
+    pub(crate) fn end_resumable(self: &Arc<Self>, reason: &str, kick: Kick, numbering: &Numbering) {
         self.open_gate();
-        let stamp = self.notice_offset(&mut self.delivery.lock(), epoch);
+        let stamp = self.notice_offset(&mut self.delivery.lock(), numbering);
         self.stop();
         // A catch-up may have delivered more in the meantime.
-        let stamp = stamp.max(self.delivery.lock().offset(epoch));
+        let stamp = stamp.max(self.delivery.lock().offset(numbering));
         let notice = self.notice(DISCONNECT, &json!({ "reason": reason }), stamp);
         let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
         self.finish_with([notice, disconnect], kick);
@@ -123,13 +127,13 @@ impl LocalSocket {
 
     /// Returns the frames that end a session: the reason for a client with metadata, and then
     /// DISCONNECT. A stopped socket gets none.
-    pub fn last_frames(&self, reason: &str, epoch: u64) -> Vec<Arc<Frames>> {
+    pub fn last_frames(&self, reason: &str, numbering: &Numbering) -> Vec<Arc<Frames>> {
         let delivery = &mut *self.delivery.lock();
         if delivery.is_closed() {
             return Vec::new();
         }
         let notice = self.meta.is_some().then(|| {
-            let stamp = self.notice_offset(delivery, epoch);
+            let stamp = self.notice_offset(delivery, numbering);
             self.notice(DISCONNECT, &json!({ "reason": reason }), stamp)
         });
         let disconnect = Frames::of(self.parser.disconnect(&self.namespace));
@@ -137,7 +141,12 @@ impl LocalSocket {
     }
 
     /// Closes the transport, so that the client reconnects. A client with metadata gets the reason.
-    pub fn close_with_reason(self: &Arc<Self>, reason: &str, close: CloseReason, epoch: u64) {
+    pub fn close_with_reason(
+        self: &Arc<Self>,
+        reason: &str,
+        close: CloseReason,
+        numbering: &Numbering,
+    ) {
         if close == CloseReason::TokenRevoked {
             self.is_revoked
                 .store(true, std::sync::atomic::Ordering::Relaxed);
@@ -148,7 +157,7 @@ impl LocalSocket {
         self.open_gate();
         // The lock keeps later events from preceding the notice and its older offset.
         let delivery = &mut *self.delivery.lock();
-        let stamp = self.notice_offset(delivery, epoch);
+        let stamp = self.notice_offset(delivery, numbering);
         let notice = self.notice(RECONNECT, &json!({ "reason": reason }), stamp);
         if close != CloseReason::SlowConsumer {
             self.session.close_after(&notice, close);
@@ -161,18 +170,18 @@ impl LocalSocket {
     }
 
     /// Sends a notice without waiting for a catch-up. It is never dropped.
-    pub fn notify(self: &Arc<Self>, name: &str, value: &Value, epoch: u64) {
+    pub fn notify(self: &Arc<Self>, name: &str, value: &Value, numbering: &Numbering) {
         let delivery = &mut *self.delivery.lock();
         if !delivery.is_closed() {
-            let stamp = self.notice_offset(delivery, epoch);
+            let stamp = self.notice_offset(delivery, numbering);
             self.send(delivery, self.notice(name, value, stamp));
         }
     }
 
-    fn notice_offset(&self, delivery: &mut Delivery, epoch: u64) -> ResumeOffset {
+    fn notice_offset(&self, delivery: &mut Delivery, numbering: &Numbering) -> ResumeOffset {
         match delivery.is_live() {
-            true => offset(epoch, self.unlogged_position(delivery)).into(),
-            false => delivery.offset(epoch),
+            true => numbering.offset(self.unlogged_position(delivery)).into(),
+            false => delivery.offset(numbering),
         }
     }
 

@@ -14,7 +14,7 @@ use roomcast_proto::api::Packet;
 use roomcast_proto::api::packet::Kind;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::{Outgoing, args};
-use roomcast_state::{Event, Source};
+use roomcast_state::{Event, Numbering, Source};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::time::{Instant, sleep};
@@ -22,7 +22,6 @@ use tokio::time::{Instant, sleep};
 use super::delivery::{Delivery, Mode};
 use super::local::LocalSocket;
 use super::meta::{self, MetaView};
-use crate::replica::offset;
 
 /// The request number of a logged event whose attachment is a packet. No node has the ID 0, so no
 /// real request has this number.
@@ -30,18 +29,18 @@ pub const PACKET_REQUEST: u64 = 0;
 
 impl LocalSocket {
     /// Accepts the packet that a logged event carries, if it is addressed to this socket.
-    pub(crate) fn accept_logged(self: &Arc<Self>, event: &Event, epoch: u64) {
+    pub(crate) fn accept_logged(self: &Arc<Self>, event: &Event, numbering: &Numbering) {
         let packet = event.attachments.first().cloned().map(Packet::decode);
         if let Some(Ok(packet)) = packet
             && packet.socket == *self.id_text
         {
-            self.accept(packet, event.position, epoch);
+            self.accept(packet, event.position, numbering);
         }
     }
 
     /// Accepts a packet if it is the channel's next one. The client receives it after the events
     /// before `position`, and before later ones.
-    pub fn accept(self: &Arc<Self>, mut packet: Packet, position: Position, epoch: u64) {
+    pub fn accept(self: &Arc<Self>, mut packet: Packet, position: Position, numbering: &Numbering) {
         self.open_gate();
         let delivery = &mut *self.delivery.lock();
         let (Mode::Live | Mode::CatchingUp(_), Some(channel)) =
@@ -87,7 +86,7 @@ impl LocalSocket {
             Kind::VolatileEvent if !delivery.is_live() || !self.session.is_writable() => {
                 metrics::volatile_dropped().increment(1);
             }
-            _ => match self.encode(packet, offset(epoch, stamp)) {
+            _ => match self.encode(packet, numbering.offset(stamp)) {
                 Some(frames) => self.push_or_hold(delivery, position, frames),
                 None => {
                     tracing::warn!(socket = %self.id,

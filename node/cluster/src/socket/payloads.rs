@@ -59,7 +59,7 @@ impl EventEncoder {
     }
 
     /// Builds frames. Every call must pass the same event. For a logged event, `logged` has the
-    /// payloads of its group, and the epoch.
+    /// payloads of its group, and the ID of its log.
     pub(super) fn frames(
         &mut self,
         event: &Event,
@@ -72,7 +72,9 @@ impl EventEncoder {
                 Some((SharedPayload::new(body.messages), body.shape))
             };
             self.payload = match logged {
-                Some((payloads, epoch)) => payloads.get_or_encode((epoch, event.position), encode),
+                Some((payloads, log_id)) => {
+                    payloads.get_or_encode((log_id, event.position), encode)
+                }
                 None => encode(),
             };
         }
@@ -137,7 +139,7 @@ pub(crate) struct LoggedPayloads(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// By epoch and position.
+    /// By the ID of the log, and by position.
     payloads: BTreeMap<(u64, Position), (Weak<SharedPayload>, BodyShape)>,
     /// The number of entries after the last search for unused ones.
     swept_len: usize,

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 
 use roomcast_platform::clock::unix_ms;
 use roomcast_proto::offset::ResumeOffset;
-use roomcast_state::{Removal, RemovalCause};
+use roomcast_state::{Numbering, Removal, RemovalCause};
 use roomcast_types::ids::Position;
 use serde_json::{Value, json};
 
@@ -21,7 +21,6 @@ use super::LocalSocket;
 use super::delivery::Mode;
 use super::meta::BACKEND_ROOM_PREFIX;
 use super::notices::notice_meta;
-use crate::replica::offset;
 
 /// Suppresses the notice for some rooms until it is dropped.
 #[derive(Debug)]
@@ -53,14 +52,18 @@ impl LocalSocket {
     }
 
     /// Buffers the notices of a resumed socket until its replay reaches them.
-    pub(crate) fn announce_stored_removals(self: &Arc<Self>, removals: &[Removal], epoch: u64) {
+    pub(crate) fn announce_stored_removals(
+        self: &Arc<Self>,
+        removals: &[Removal],
+        numbering: &Numbering,
+    ) {
         for removal in removals.chunk_by(|first, next| first.position == next.position) {
             let (at, cause) = (removal[0].position, removal[0].cause);
             let rooms = Vec::from_iter(removal.iter().map(|it| Arc::clone(&it.room)));
             match cause {
-                RemovalCause::Server => self.announce_removal(at, &rooms, epoch),
+                RemovalCause::Server => self.announce_removal(at, &rooms, numbering),
                 RemovalCause::Permission | RemovalCause::PermissionAtResume => {
-                    self.announce_lost_permission(at, &rooms, epoch);
+                    self.announce_lost_permission(at, &rooms, numbering);
                 }
             }
         }
@@ -75,21 +78,21 @@ impl LocalSocket {
         self: &Arc<Self>,
         at: Position,
         rooms: &[impl AsRef<str>],
-        epoch: u64,
+        numbering: &Numbering,
     ) {
         let rooms: Value = rooms.iter().map(AsRef::as_ref).collect();
         let meta = self.meta.as_ref().map(|_| {
-            let offset = offset(epoch, at).to_string();
+            let offset = numbering.offset(at).to_string();
             json!({
                 "offset": offset, "stored": false, "at": unix_ms(), "rooms": [], "origin": "server",
             })
         });
         let data = ["left".into(), rooms].into_iter().chain(meta).collect();
-        self.send_removal(at, &data, epoch);
+        self.send_removal(at, &data, numbering);
     }
 
-    fn send_removal(self: &Arc<Self>, at: Position, data: &Value, epoch: u64) {
-        self.ack_at(at, self.notice_frames(data, offset(epoch, at).into()));
+    fn send_removal(self: &Arc<Self>, at: Position, data: &Value, numbering: &Numbering) {
+        self.ack_at(at, self.notice_frames(data, numbering.offset(at).into()));
         self.delivery.lock().stamp_min = at;
     }
 
@@ -104,7 +107,12 @@ impl LocalSocket {
 
     /// Sends the notice of the server's removal in log order, so that it follows the last event of
     /// the rooms.
-    pub(crate) fn announce_removal(self: &Arc<Self>, at: Position, rooms: &[Arc<str>], epoch: u64) {
+    pub(crate) fn announce_removal(
+        self: &Arc<Self>,
+        at: Position,
+        rooms: &[Arc<str>],
+        numbering: &Numbering,
+    ) {
         // A socket leaves its private room only when its session ends.
         let Some(meta) = self
             .meta
@@ -131,9 +139,9 @@ impl LocalSocket {
             return;
         }
         // The event has exactly one argument before its metadata.
-        let mut meta = notice_meta(ResumeOffset::from(offset(epoch, at)));
+        let mut meta = notice_meta(ResumeOffset::from(numbering.offset(at)));
         meta["reason"] = "removed".into();
-        self.send_removal(at, &json!([name, rooms, meta]), epoch);
+        self.send_removal(at, &json!([name, rooms, meta]), numbering);
     }
 
     /// Omits the rooms that only address this socket.

@@ -17,7 +17,7 @@ use super::disconnect::{DisconnectListener, Kick};
 use super::local::LocalSocket;
 use super::replay::{Advanced, Interrupted};
 use super::unlogged::Stamped;
-use crate::testing::{event, identity, session, text, texts};
+use crate::testing::{event, identity, numbering, session, text, texts};
 
 const LIVE: Result<Advanced, Interrupted> = Ok(Advanced::Live);
 
@@ -47,7 +47,7 @@ fn live_from(position: Position, frames_max: usize) -> (Arc<LocalSocket>, Sessio
 fn unlogged(name: &str) -> Stamped {
     let mut event = event(Position::ZERO, &[], &[]);
     event.event = format!("[\"{name}\"]").into();
-    Stamped::new(Arc::new(event), 0, Parser::Json)
+    Stamped::new(Arc::new(event), numbering(0), Parser::Json)
 }
 
 fn never(_: Option<u32>) -> Arc<Frames> {
@@ -325,12 +325,12 @@ fn a_kicked_socket_notifies_its_client_and_its_disconnect_listener_once() {
         let (socket, session) = live_from(at(5), 10);
         // A socket can be disconnected before it has a listener.
         if early {
-            socket.kick(true, "test", 0);
+            socket.kick(true, "test", &numbering(0));
             assert_eq!(*noted.0.lock(), [false; 0]);
         }
         socket.set_disconnect_listener(Arc::downgrade(&listener));
         if !early {
-            socket.kick(true, "test", 0);
+            socket.kick(true, "test", &numbering(0));
         }
         assert!(socket.is_stopped() && !socket.deliver(at(6), None, never));
         assert_eq!(texts(&session), ["41"]);
@@ -343,7 +343,7 @@ fn the_notice_of_a_closed_namespace_does_not_pass_undelivered_events() {
     let (socket, session) = catching_up(3, 7);
     socket.hold_live();
     assert!(socket.deliver(at(9), None, |_| text("9")));
-    socket.end_resumable("namespace_closed", Kick::Socket, 0);
+    socket.end_resumable("namespace_closed", Kick::Socket, &numbering(0));
     let notice = r#"42["roomcast:disconnect",{"reason":"namespace_closed"},"0.3.0"]"#;
     assert_eq!(texts(&session), [notice, "41"]);
 }

@@ -7,14 +7,13 @@ use roomcast_engine::Frames;
 use roomcast_platform::clock::unix_ms;
 use roomcast_platform::memory::{Pool, Reservation};
 use roomcast_proto::socketio::Parser;
-use roomcast_state::Event;
+use roomcast_state::{Event, Numbering};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 
 use super::LocalSocket;
 use super::meta::MetaView;
 use super::payloads::{Additions, EventEncoder, Variants, payload_bytes};
-use crate::replica::offset;
 
 /// How an unlogged event is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +86,7 @@ impl QueueMemory {
 #[derive(Debug)]
 pub struct Stamped {
     event: Arc<Event>,
-    epoch: u64,
+    numbering: Numbering,
     encoder: EventEncoder,
     /// The fan-out had reached this position before the first delivery, so it is a valid stamp for
     /// every live socket.
@@ -103,14 +102,14 @@ pub struct Stamped {
 }
 
 impl Stamped {
-    pub fn new(event: Arc<Event>, epoch: u64, parser: Parser) -> Self {
-        Self::with_encoder(event, epoch, EventEncoder::new(parser))
+    pub fn new(event: Arc<Event>, numbering: Numbering, parser: Parser) -> Self {
+        Self::with_encoder(event, numbering, EventEncoder::new(parser))
     }
 
-    fn with_encoder(event: Arc<Event>, epoch: u64, encoder: EventEncoder) -> Self {
+    fn with_encoder(event: Arc<Event>, numbering: Numbering, encoder: EventEncoder) -> Self {
         Self {
             event,
-            epoch,
+            numbering,
             encoder,
             common: Position::ZERO,
             cached: [None, None, None],
@@ -135,7 +134,7 @@ impl Stamped {
             Some((cached, frames)) if *cached == stamp => Arc::clone(frames),
             _ => {
                 let additions = Additions {
-                    offset: stamp.map(|at| offset(self.epoch, at).to_string()),
+                    offset: stamp.map(|at| self.numbering.offset(at).to_string()),
                     ..Additions::default()
                 };
                 let frames = self.encoder.frames(&self.event, None, &additions);
@@ -150,7 +149,7 @@ impl Stamped {
         if socket.meta.is_none() {
             return self.frames(socket.recoverable, position);
         }
-        let (event, at) = (&self.event, offset(self.epoch, position));
+        let (event, at) = (&self.event, self.numbering.offset(position));
         let variant = (self.view.clone(), socket.recoverable, position);
         self.with_meta.get_or_build(variant, |(view, ..)| {
             let wall_ms = *self.wall_ms.get_or_insert_with(unix_ms);
@@ -167,7 +166,11 @@ impl Stamped {
     fn later(&self) -> Self {
         Self {
             view: self.view.clone(),
-            ..Self::with_encoder(Arc::clone(&self.event), self.epoch, self.encoder.clone())
+            ..Self::with_encoder(
+                Arc::clone(&self.event),
+                self.numbering.clone(),
+                self.encoder.clone(),
+            )
         }
     }
 }
@@ -206,13 +209,14 @@ mod tests {
     fn stamped(bytes: usize) -> Stamped {
         let mut event = event(Position::ZERO, &[], &[]);
         event.attachments = vec![vec![0; bytes].into()];
-        Stamped::new(Arc::new(event), 35, Parser::Json)
+        Stamped::new(Arc::new(event), crate::testing::numbering(35), Parser::Json)
     }
 
     #[test]
     fn sockets_at_the_same_offset_share_the_encoded_bytes() {
         let event = event(Position::ZERO, &[], &[]);
-        let mut stamped = Stamped::new(Arc::new(event), 35, Parser::Json);
+        let mut stamped =
+            Stamped::new(Arc::new(event), crate::testing::numbering(35), Parser::Json);
         let first = stamped.frames(true, Position::new(36, 1));
         assert_eq!(&first.packets().0[..], br#"42["e","z.10.1"]"#);
         assert!(Arc::ptr_eq(

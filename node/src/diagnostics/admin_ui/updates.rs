@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use roomcast_cluster::{Cluster, ReadFailure, Stamped};
 use roomcast_state::queries::{ConnectedSessions, RecentRecords};
-use roomcast_state::{Event, Source};
+use roomcast_state::{Event, Numbering, Source};
 use roomcast_types::ids::{NodeId, Position};
 use roomcast_types::limits;
 use serde_json::Value;
@@ -51,7 +51,8 @@ impl Updates {
             request: None,
         };
         let parser = self.socket.cluster.parser();
-        let frames = Stamped::new(Arc::new(event), 0, parser).frames(false, Position::ZERO);
+        let frames = Stamped::new(Arc::new(event), Numbering::default(), parser)
+            .frames(false, Position::ZERO);
         if self.socket.local.session.try_push(&frames).is_err() {
             tracing::debug!(name, "dropped an Admin UI update");
         }

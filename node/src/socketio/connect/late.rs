@@ -9,11 +9,12 @@
 //! node therefore sends a PING. The PONG proves that the client has used the connection after the
 //! rejection, and the node repeats the attempt. A Socket.IO 2 client must reconnect instead.
 //!
-//! A connection can outlive a rollback of the log, so an entry is noted with its epoch.
+//! A connection can outlive a rollback of the log, so an entry is noted as in an offset.
 
 use roomcast_cluster::{Cluster, Group};
 use roomcast_platform::edge::is_planted;
 use roomcast_platform::{metrics, probe};
+use roomcast_proto::offset::Offset;
 use roomcast_types::ids::SocketId;
 
 use super::failure::AttachError;
@@ -35,17 +36,18 @@ impl SeenEntry {
     pub(super) fn now(group: &Group) -> Self {
         group.with_state(|state| Self {
             epoch: state.epoch().unwrap_or(0),
-            index: state.position().index,
+            index: state.numbering().offset(state.position()).index,
         })
     }
 
     /// Returns the entry's index, or 0 if a rollback may have given that index to a later entry.
     ///
     /// The result is valid for one submission. A rollback ends the node's incarnation, and with it
-    /// all submitted operations. The node knows the new epoch before its next incarnation begins.
+    /// all submitted operations. The node knows of the rollback before its next incarnation begins.
     pub(super) fn index_in(self, group: &Group) -> u64 {
-        let is_in_log = group.with_state(|state| state.has_offset(self.epoch, self.index));
-        if is_in_log { self.index } else { 0 }
+        let (Self { epoch, index }, op) = (self, 0);
+        let position = group.with_state(|state| state.position_of(Offset { epoch, index, op }));
+        position.map_or(0, |position| position.index)
     }
 }
 

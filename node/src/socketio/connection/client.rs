@@ -500,7 +500,7 @@ impl ClientConnection {
             return Err(violation());
         }
         if let Some(Socket { local, group, .. }) = socket {
-            local.send_now(&local.connect_frames(None, false, group.epoch()));
+            local.send_now(&local.connect_frames(None, false, &group.numbering()));
         }
         Ok(())
     }

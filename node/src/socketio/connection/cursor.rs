@@ -62,7 +62,7 @@ impl Socket {
 
     fn log_has(&self, ResumeOffset { offset, .. }: ResumeOffset) -> bool {
         self.group
-            .with_state(|state| state.has_offset(offset.epoch, offset.index))
+            .with_state(|state| state.position_of(offset).is_some())
     }
 
     /// Advances the cursor, and responds without waiting for a replay to end.

@@ -265,6 +265,8 @@ fn moved_socket(socket: &Socket, frozen: Frozen, owner: String) -> MovedSocket {
     let point = local.within_replay();
     let (sent, replayed) =
         point.map_or((frozen.delivered, Position::ZERO), |it| (it.join, it.event));
+    let numbering = socket.group.numbering();
+    let (sent, replayed) = (numbering.offset(sent), numbering.offset(replayed));
     MovedSocket {
         namespace: local.namespace.to_string(),
         pid: local.pid.0.to_vec().into(),
@@ -272,7 +274,7 @@ fn moved_socket(socket: &Socket, frozen: Frozen, owner: String) -> MovedSocket {
         recoverable: local.recoverable,
         resumable: local.resumable,
         generation: local.generation,
-        epoch: socket.group.epoch(),
+        epoch: sent.epoch,
         index: sent.index,
         op: sent.op,
         replayed_index: replayed.index,

@@ -385,7 +385,7 @@ impl Slot {
             socket.local.open_gate();
             let last = socket
                 .local
-                .last_frames(SERVER_DISCONNECT, socket.group.epoch());
+                .last_frames(SERVER_DISCONNECT, &socket.group.numbering());
             self.end(Disconnection::ByServer { reason: KICKED }, KICKED);
             socket.local.finish_with(last, Kick::Socket);
         }

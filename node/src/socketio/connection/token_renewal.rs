@@ -97,7 +97,7 @@ impl Socket {
         let local = &self.local;
         if local.meta.is_some() || !(local.recoverable && local.session.client().uses_offsets()) {
             let warning = json!({ "expires_in_ms": left.as_millis() });
-            local.notify("roomcast:token_expiring", &warning, self.group.epoch());
+            local.notify("roomcast:token_expiring", &warning, &self.group.numbering());
         }
     }
 

@@ -1,12 +1,12 @@
 //! Deletes published events (see `node/state/src/group/moderation.rs`).
 
+use roomcast_proto::command;
 use roomcast_proto::offset::Offset;
 use serde_json::json;
 
 use super::target::Target;
 use crate::socketio::io::Io;
 use crate::socketio::operation::OperationError;
-use crate::socketio::rooms::join_replay::command_offset;
 
 /// The name of a deletion's notice. Clients cannot publish it, because its prefix is reserved.
 const DELETED: &str = "roomcast:deleted";
@@ -42,7 +42,7 @@ impl Io {
         };
         let notice = self.notice_of(offset);
         let publish = self.publish(target).emit_raw(notice, Vec::new());
-        let deletion = publish.deleting(command_offset(offset));
+        let deletion = publish.deleting(command::Offset::of(offset));
         match deletion.await {
             Ok(_) => Ok(true),
             Err(OperationError::Gone) => Ok(false),
@@ -53,7 +53,8 @@ impl Io {
     /// A restore or a split changes an event's offset, and clients may know any of its offsets.
     fn notice_of(&self, offset: Offset) -> String {
         let former: Vec<String> = self.group().with_state(|state| {
-            let epochs = state.epochs_of(offset.index);
+            let position = state.position_of(offset).into_iter();
+            let epochs = position.flat_map(|it| state.epochs_of(it.index));
             let epochs = epochs.filter(|epoch| *epoch != offset.epoch);
             let offsets = epochs.map(|epoch| Offset { epoch, ..offset }.to_string());
             offsets.take(FORMER_OFFSETS_MAX).collect()

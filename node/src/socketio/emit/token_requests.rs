@@ -87,6 +87,6 @@ impl Socket {
         let left = token.deadline().saturating_duration_since(Instant::now());
         let notice = json!({ "expires_in_ms": left.as_millis(), "reason": "requested" });
         self.local
-            .notify("roomcast:token_expiring", &notice, self.group.epoch());
+            .notify("roomcast:token_expiring", &notice, &self.group.numbering());
     }
 }

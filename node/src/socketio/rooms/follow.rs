@@ -13,7 +13,9 @@ use roomcast_platform::memory::Pool;
 use roomcast_platform::metrics;
 use roomcast_proto::offset::Offset;
 use roomcast_state::queries::{Stream, StreamFrom, StreamPage};
-use roomcast_state::{Fence, FollowCursor, FollowItem, FollowPage, LifecycleRecord, Source};
+use roomcast_state::{
+    Fence, FollowCursor, FollowItem, FollowPage, LifecycleRecord, Numbering, Source,
+};
 use roomcast_types::ids::Position;
 use roomcast_types::limits;
 use tokio::time::Instant;
@@ -104,8 +106,8 @@ pub struct Follow {
     group: Arc<Group>,
     namespace: Arc<str>,
     options: FollowOptions,
-    /// The epoch of the log that `cursor` points into.
-    epoch: u64,
+    /// The numbering of the log that `cursor` points into.
+    numbering: Numbering,
     /// The read position, including the buffered `items`. `None` before the stream has started.
     cursor: Option<FollowCursor>,
     /// The rest of the current page.
@@ -175,7 +177,7 @@ impl Io {
             group,
             namespace: Arc::clone(&self.namespace),
             options,
-            epoch: 0,
+            numbering: Numbering::default(),
             cursor: None,
             items: VecDeque::new(),
             memory: None,
@@ -257,14 +259,17 @@ impl Follow {
         }
     }
 
-    async fn find(&self, from: StreamFrom) -> Result<StreamPage, OperationError> {
+    async fn find(&mut self, from: StreamFrom) -> Result<StreamPage, OperationError> {
         metrics::follower_reads().increment(1);
         let query = self.query(from);
         let (_, found) = self.group.query_for(&self.namespace, query).await?;
-        if self.group.epoch() != self.epoch {
+        let numbering = self.group.numbering();
+        let after = self.cursor.map_or(Position::ZERO, |cursor| cursor.after);
+        if self.numbering.offset(after) != numbering.offset(after) {
             // The log was rolled back, so the cursor may name a discarded position.
             return Err(OperationError::Unavailable);
         }
+        self.numbering = numbering;
         let fence = self.group.fence(&self.namespace);
         if fence.is_some_and(|fence| fence != Fence::Closed) {
             // The namespace's new cell would not know the offsets of later markers.
@@ -281,26 +286,18 @@ impl Follow {
         if !bootstrapped.await.is_ok_and(|waited| waited.is_ok()) {
             return Err(OperationError::Unavailable);
         }
-        self.epoch = self.group.epoch();
-        let has_offset = |at: Offset| group.with_state(|it| it.has_offset(at.epoch, at.index));
+        self.numbering = group.numbering();
         let (from, is_known) = match self.options.after {
-            Some(after) if has_offset(after) => {
-                if !group.history.reaches(after.index).await {
-                    return Err(OperationError::Unavailable);
+            Some(after) => match group.history.position_of(after).await? {
+                Some(position) => (StreamFrom::After(position), true),
+                // This node may not have applied the entry that starts the offset's epoch.
+                None if !group.holds_lease() => return Err(OperationError::Unavailable),
+                // The offset belongs to another log, or a restore or a revert has discarded it.
+                None => {
+                    let restored = group.with_state(|state| state.restore_point(after));
+                    (StreamFrom::After(restored.unwrap_or_default()), false)
                 }
-                (
-                    StreamFrom::After(Position::new(after.index, after.op)),
-                    true,
-                )
-            }
-            // This node may not have applied the entry that starts the offset's epoch.
-            Some(_) if !group.holds_lease() => return Err(OperationError::Unavailable),
-            // The offset belongs to another log, or is later than the backup that this log was
-            // restored from.
-            Some(_) => {
-                let restored = group.with_state(|state| state.restore_point());
-                (StreamFrom::After(restored.unwrap_or_default()), false)
-            }
+            },
             None => (StreamFrom::Now, true),
         };
         let StreamPage { cursor, page } = self.find(from).await?;
@@ -322,7 +319,7 @@ impl Follow {
     }
 
     fn push(&mut self, at: Position, what: What) {
-        let offset = self.group.replica.event_offset(self.epoch, at);
+        let offset = self.group.replica.event_offset(&self.numbering, at);
         let last = true;
         self.items
             .push_back((Followed { offset, last, what }, Source::SERVER));
@@ -374,7 +371,8 @@ impl Follow {
                 break;
             }
             let (history, rest) = (&self.group.history, &positions[events.len()..]);
-            match history.page(&self.namespace, rest, Wait::Unlimited).await {
+            let page = history.page(&self.namespace, rest, Wait::Unlimited).await;
+            match page {
                 Ok(read) => {
                     page_bytes += read.iter().map(event_bytes).sum::<usize>();
                     events.extend(read);
@@ -411,7 +409,7 @@ impl Follow {
                     (What::Event(LoggedEvent::of(event)), source)
                 }
             };
-            let offset = self.group.replica.event_offset(self.epoch, at);
+            let offset = self.group.replica.event_offset(&self.numbering, at);
             followed.push_back((Followed { offset, last, what }, source));
         }
         Ok(Some(followed))

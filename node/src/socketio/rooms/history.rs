@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use roomcast_cluster::{MetaView, Wait, offset};
+use roomcast_cluster::{MetaView, Wait};
 use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_state::Event as StoredEvent;
 use roomcast_state::queries::{FindSession, HistoryBefore, RoomHistory};
@@ -91,11 +91,11 @@ impl HistoryQuery {
         let mut is_discarded = false;
         let mut position = |at: Offset| {
             io.group().with_state(|state| {
-                if state.has_offset(at.epoch, at.index) {
-                    return Position::new(at.index, at.op);
-                }
-                is_discarded = state.restore_point().is_some() || self.before.is_some();
-                state.restore_point().unwrap_or(Position::ZERO)
+                state.position_of(at).unwrap_or_else(|| {
+                    let restored = state.restore_point(at);
+                    is_discarded = restored.is_some() || self.before.is_some();
+                    restored.unwrap_or(Position::ZERO)
+                })
             })
         };
         let (namespace, room, limit) = (Arc::clone(&io.namespace), room.to_owned(), self.limit);
@@ -210,13 +210,10 @@ impl Io {
         query: HistoryQuery,
     ) -> Result<HistoryEntries, OperationError> {
         let group = self.group();
-        let epoch = group.epoch();
-        if let Some(at) = query.offset()
-            && group.with_state(|state| state.has_offset(at.epoch, at.index))
-            && !group.history.reaches(at.index).await
-        {
-            return Err(OperationError::Unavailable);
+        if let Some(at) = query.offset() {
+            group.history.position_of(at).await?;
         }
+        let numbering = group.numbering();
         let (gates, units) = (&self.admission().history, query.limit.clamp(8, 128) / 2);
         let work = gates.enter(&self.namespace, units).await;
         let work = work.ok_or(OperationError::Overloaded)?;
@@ -233,12 +230,12 @@ impl Io {
         let events = events.await?;
         let bytes: usize = events.iter().map(entry_bytes).sum();
         self.take_turn_later(bytes / limits::PAGE_UNIT_BYTES, Some(work));
-        let offset_of = |position| group.replica.event_offset(epoch, position);
+        let offset_of = |position| group.replica.event_offset(&numbering, position);
         let last = events.last().map(|event| event.position);
         let cut_at = last.filter(|_| events.len() < positions.len());
         let mut entries = Vec::from_iter(events.into_iter().map(|it| (offset_of(it.position), it)));
         // Check the lease last, so that it covers the read even if the process was paused.
-        if !group.holds_lease() || group.epoch() != epoch {
+        if !group.holds_lease() || group.numbering().log_id() != numbering.log_id() {
             return Err(OperationError::Unavailable);
         }
         entries.sort_by_key(|(_, event)| event.position);
@@ -252,7 +249,7 @@ impl Io {
         };
         if let Some(before) = query.before
             && let end = boundary::page_end(before)
-            && located.through == Position::new(end.index, end.op)
+            && Some(located.through) == numbering.position(end)
             && !page.more
         {
             // The page is empty. Its end may be the position of an event, which `after` would skip.
@@ -278,7 +275,7 @@ impl Io {
         // A discarded offset is a gap at the page's other end.
         let is_in_log = |at: Offset| {
             self.group()
-                .with_state(|state| state.has_offset(at.epoch, at.index))
+                .with_state(|state| state.position_of(at).is_some())
         };
         if std::mem::take(&mut page.has_unplaced_gap) && query.offset().is_some_and(is_in_log) {
             let later = HistoryQuery {
@@ -312,9 +309,12 @@ impl Socket {
         // One offset stands for the starting points of all rooms of a join.
         if let Some(at) = query.before.and_then(boundary::preceding)
             && let (_, Some(session)) = self.io().query(FindSession::Id(self.local.id)).await?
-            && let Some(start) = session.replay_start(room, Position::new(at.index, at.op))
+            && let numbering = self.group.numbering().with_epoch(at.epoch)
+            && let Some(start) = numbering
+                .position(at)
+                .and_then(|at| session.replay_start(room, at))
         {
-            query.before = Some(boundary::after(offset(at.epoch, start)));
+            query.before = Some(boundary::after(numbering.offset(start)));
         }
         let mut page = self.io().read_history(room, query).await?;
         self.hide_excluded(&mut page).await?;

@@ -23,7 +23,7 @@ impl Socket {
         after: Offset,
     ) -> Result<Joined, OperationError> {
         let request = command::ReplayRequest {
-            after: Some(command_offset(after)),
+            after: Some(command::Offset::of(after)),
             last: 0,
         };
         let done = self.join(rooms).replaying(Some(request)).start().await?;
@@ -40,7 +40,7 @@ pub(crate) fn replay_request(
         .then(|| text.parse::<ResumeOffset>())
         .transpose();
     let after = after.map_err(|_| Refusal::invalid("after is not a valid offset"))?;
-    let after = after.map(|after| command_offset(after.event()));
+    let after = after.map(|after| command::Offset::of(after.event()));
     Ok(Some(command::ReplayRequest { after, last: 0 }))
 }
 
@@ -49,9 +49,5 @@ pub(crate) fn to_command(at: ResumeOffset) -> (command::Offset, Option<command::
     let replayed = at
         .replayed
         .map(|(index, op)| command::Position { index, op });
-    (command_offset(at.offset), replayed)
-}
-
-pub(crate) fn command_offset(Offset { epoch, index, op }: Offset) -> command::Offset {
-    command::Offset { epoch, index, op }
+    (command::Offset::of(at.offset), replayed)
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use roomcast_cluster::DecidedBy;
-use roomcast_cluster::offset;
 use roomcast_proto::offset::Offset;
 use roomcast_proto::socketio::tree;
 use roomcast_state::Fence;
@@ -75,7 +74,7 @@ impl Io {
     ) -> Result<(Offset, Q::Output), OperationError> {
         let group = self.group();
         let (position, output) = group.query_for(&self.namespace, query).await?;
-        Ok((offset(group.epoch(), position), output))
+        Ok((group.numbering().offset(position), output))
     }
 
     /// Returns the query for a page of a room's members.

@@ -60,14 +60,15 @@ impl Io {
 
     /// Returns the position of an offset of this log.
     pub(crate) fn position_of(&self, offset: Offset) -> Option<Position> {
-        (offset.epoch == self.group().epoch()).then_some(Position::new(offset.index, offset.op))
+        let numbering = self.group().numbering();
+        (numbering.position(offset)).filter(|_| offset.epoch == numbering.epoch())
     }
 
     /// Waits briefly until this node has applied an offset, and returns whether it has. Returns
     /// true for an offset of another log.
     pub(crate) async fn has_applied(&self, offset: Offset) -> bool {
         let group = self.group();
-        offset.epoch != group.epoch() || group.history.reaches(offset.index).await
+        offset.epoch != group.epoch() || group.history.position_of(offset).await.is_ok()
     }
 
     /// Encodes an event once, to send it to sockets individually.
@@ -92,8 +93,8 @@ impl Io {
             wall_ms: 0,
             request: None,
         };
-        let (epoch, parser) = (self.group().epoch(), self.cluster.parser());
-        let event = Stamped::new(Arc::new(event), epoch, parser);
+        let (numbering, parser) = (self.group().numbering(), self.cluster.parser());
+        let event = Stamped::new(Arc::new(event), numbering, parser);
         Ok(LocalEvent(event.not_before(self.group().fanned_out())))
     }
 }

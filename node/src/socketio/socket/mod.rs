@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use extensions::{ConnectionState, Extensions};
-use roomcast_cluster::{Cluster, Completed, Group, LocalSocket, offset, socket_ref};
+use roomcast_cluster::{Cluster, Completed, Group, LocalSocket, socket_ref};
 use roomcast_engine::{CloseReason, Handshake};
 use roomcast_proto::command::leave::Cause;
 use roomcast_proto::command::op::Kind;
@@ -26,7 +26,7 @@ use roomcast_proto::offset::{Offset, ResumeOffset};
 use roomcast_proto::socketio::plain;
 use roomcast_state::Session;
 use roomcast_state::queries::FindSession;
-use roomcast_types::ids::{Position, SocketId};
+use roomcast_types::ids::SocketId;
 use roomcast_types::limits;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -285,8 +285,11 @@ impl Socket {
         leave.issue(move |result, _| {
             match result {
                 Ok(Completed { offset, .. }) => {
-                    let at = Position::new(offset.index, offset.op);
-                    (socket.local).announce_lost_permission(at, &rooms, offset.epoch);
+                    let numbering = socket.group.numbering();
+                    match numbering.position(offset) {
+                        Some(at) => (socket.local).announce_lost_permission(at, &rooms, &numbering),
+                        None => socket.close_for_retry(),
+                    }
                 }
                 Err(_) => socket.close_for_retry(),
             }
@@ -415,25 +418,29 @@ impl Socket {
     /// Returns the offset up to which all events for this socket have been queued for sending.
     #[must_use]
     pub fn delivered(&self) -> Offset {
-        offset(self.group.epoch(), self.local.delivered())
+        let delivered = self.local.delivered();
+        self.group.numbering().offset(delivered)
     }
 
     /// Like [`Self::delivered`], but returns the end of an entry, which names no event.
     pub(crate) fn delivered_entry_end(&self) -> Offset {
-        offset(self.group.epoch(), self.local.delivered_entry_end())
+        let end = self.local.delivered_entry_end();
+        self.group.numbering().offset(end)
     }
 
     /// Whether this node has fanned out the log up to `offset`, or has another log.
     pub(crate) fn has_fanned_out(&self, offset: Offset) -> bool {
-        self.group.fanned_out() >= Position::new(offset.index, offset.op)
-            || offset.epoch != self.group.epoch()
+        let (fanned_out, numbering) = (self.group.fanned_out(), self.group.numbering());
+        Some(fanned_out) >= numbering.position(offset) || offset.epoch != numbering.epoch()
     }
 
     /// Waits, with a timeout, until [`Self::has_fanned_out`] holds.
     pub(crate) async fn wait_for_fanout(&self, offset: Offset) {
-        let passed = self
-            .group
-            .wait_for_fanout(Position::new(offset.index, offset.op));
+        let passed = async {
+            if let Ok(Some(position)) = self.group.history.position_of(offset).await {
+                self.group.wait_for_fanout(position).await;
+            }
+        };
         if !self.has_fanned_out(offset)
             && timeout(limits::READ_WAIT_DEADLINE, passed).await.is_err()
         {
@@ -473,7 +480,7 @@ impl Socket {
     /// Closes the transport, so that the client reconnects. A client with metadata gets the reason.
     pub(crate) fn close_with_reason(&self, reason: &'static str, close: CloseReason) {
         self.local
-            .close_with_reason(reason, close, self.group.epoch());
+            .close_with_reason(reason, close, &self.group.numbering());
     }
 
     /// Returns the number of rooms in the namespace as this node knows it, without the private

@@ -113,7 +113,7 @@ impl AccessControl {
                 .any(|name| is_opened(name) || is_released(name))
             || change
                 .copied
-                .is_some_and(|copied| !log.has_offset(copied.epoch, copied.index))
+                .is_some_and(|copied| !log.has_entry(copied.epoch, copied.index))
         {
             return Err(Refusal::Stale);
         }

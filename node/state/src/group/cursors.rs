@@ -3,7 +3,6 @@
 use roomcast_proto::command;
 use roomcast_types::ids::{Position, SocketId};
 
-use super::join_replay::replay_point;
 use super::{GroupState, OpContext, StateView};
 use crate::effects::{OpResult, Refusal};
 use crate::namespaces::NamespaceState;
@@ -50,12 +49,10 @@ impl GroupState {
     ) -> Result<OpResult, Refusal> {
         let session = self.owned_session(ctx, acknowledge.socket.as_ref())?;
         let offset = acknowledge.offset.ok_or(Refusal::Invalid)?;
-        let handled = Position::new(offset.index, offset.op);
-        if !self.has_offset(offset.epoch, offset.index) || handled > ctx.position {
-            return Err(Refusal::Invalid);
-        }
+        let handled = self.position_of(offset).filter(|at| *at <= ctx.position);
+        let handled = handled.ok_or(Refusal::Invalid)?;
         let id = session.id;
-        let point = replay_point(offset, acknowledge.replayed);
+        let point = self.replay_point(handled, acknowledge.replayed);
         let handled = point.map_or(handled, |point| session.completed_at(point));
         if handled > session.cursor {
             self.change_session(&id, |session| session.cursor = handled);

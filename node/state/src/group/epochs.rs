@@ -14,11 +14,12 @@
 //! not recovered. A durable subscriber keeps its events and gets a new pid, by which an unmodified
 //! client notices the loss. A stream delivers the retained events, and then the gap.
 
-use roomcast_proto::command::NewEpoch;
+use roomcast_proto::command::{self, NewEpoch};
 use roomcast_types::ids::Position;
 
 use super::{GroupState, OpContext, StateView};
 use crate::effects::Effect;
+use crate::log::Numbering;
 use crate::producers::Producer;
 use crate::work::WorkMeter;
 
@@ -87,20 +88,30 @@ impl StateView {
     /// Whether this is the current epoch, or an earlier one that the log remembers.
     #[must_use]
     pub fn has_had_epoch(&self, epoch: u64) -> bool {
-        self.has_offset(epoch, 0)
+        self.has_entry(epoch, 0)
     }
 
-    /// Whether an offset with this epoch and entry index names a position of this log. That holds
-    /// for the log's own offsets, and for an earlier log's offsets that lie within the backup.
-    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
-        self.log.has_offset(epoch, index)
+    /// Whether this log has the entry that had this index in this epoch. That holds for the log's
+    /// own entries, and for an earlier log's entries that lie within the backup.
+    pub fn has_entry(&self, epoch: u64, index: u64) -> bool {
+        self.log.has_entry(epoch, index)
     }
 
-    /// Where the latest restore continued this log. A reader with a discarded offset continues
-    /// here, because it has probably read the events of the backup.
-    pub fn restore_point(&self) -> Option<Position> {
-        self.log
-            .is_restored()
-            .then(|| Position::new(self.log.restored_at(), 0))
+    /// Returns the converter between this log's positions and offsets.
+    #[must_use]
+    pub fn numbering(&self) -> Numbering {
+        self.log.numbering()
+    }
+
+    /// Returns the position of an offset, unless the offset is discarded or from another log.
+    pub(super) fn position_of(&self, offset: command::Offset) -> Option<Position> {
+        self.log.position_of(offset)
+    }
+
+    /// Where a revert or the latest restore continued this log. A reader with a discarded offset
+    /// continues here, because it has probably read the earlier events.
+    pub(super) fn restore_point(&self, discarded: command::Offset) -> Option<Position> {
+        let restored = Position::new(self.log.restored_at(), 0);
+        (self.log.reverted_to(discarded)).or(self.log.is_restored().then_some(restored))
     }
 }

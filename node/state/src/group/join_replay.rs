@@ -47,8 +47,7 @@ impl GroupState {
         let Some(request) = request else {
             return 0;
         };
-        let after = (request.after).filter(|after| self.has_offset(after.epoch, after.index));
-        let after = after.map(|after| Position::new(after.index, after.op));
+        let after = request.after.and_then(|after| self.position_of(after));
         let now = Position::new(u64::MAX, 0);
         let may_replay = |room: &&String| {
             let seen = session.seen_after(room, now);
@@ -67,9 +66,8 @@ impl GroupState {
         request: command::ReplayRequest,
         by_server: bool,
     ) -> OpResult {
-        let position = |after: command::Offset| match self.has_offset(after.epoch, after.index) {
-            true => Some(Position::new(after.index, after.op)),
-            false => self.data.log.end_before_loss(after.epoch),
+        let position = |after: command::Offset| {
+            (self.position_of(after)).or_else(|| self.data.log.end_before_loss(after.epoch))
         };
         let after = (request.after.and_then(position)).filter(|after| *after < join);
         let has_last = request.after.is_none();
@@ -197,17 +195,18 @@ impl StateView {
             lost,
         })
     }
-}
 
-/// Converts the five-part form of an offset.
-pub(super) fn replay_point(
-    join: command::Offset,
-    event: Option<command::Position>,
-) -> Option<ReplayPoint> {
-    event.map(|event| ReplayPoint {
-        join: Position::new(join.index, join.op),
-        event: Position::new(event.index, event.op),
-    })
+    /// Converts the five-part form of an offset. `event` has the number of its entry.
+    pub(super) fn replay_point(
+        &self,
+        join: Position,
+        event: Option<command::Position>,
+    ) -> Option<ReplayPoint> {
+        let event = event?;
+        let index = self.log.jumps.index_of(event.index);
+        let event = index.map_or(Position::ZERO, |index| Position::new(index, event.op));
+        Some(ReplayPoint { join, event })
+    }
 }
 
 /// Returns the position before a room's last `count` events, or zero if the room has fewer.

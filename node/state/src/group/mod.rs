@@ -339,7 +339,7 @@ impl GroupState {
         effects: &mut Vec<Effect>,
     ) {
         match body {
-            None | Some(Body::Founding(_) | Body::Kept(_)) => {}
+            None | Some(Body::Founding(_) | Body::Kept(_) | Body::Jump(_)) => {}
             Some(Body::Register(register)) => self.register(ctx, register, effects),
             Some(Body::Detach(detach)) => self.detach(ctx, detach.incarnation, effects),
             Some(Body::Configure(configure)) => {

@@ -11,7 +11,6 @@
 
 use roomcast_proto::command;
 use roomcast_proto::command::lift_revocation::Whose;
-use roomcast_types::ids::Position;
 
 use super::{GroupState, StateView};
 use crate::access::{RevocationExtent, Revoked, token_id};
@@ -37,10 +36,9 @@ impl GroupState {
         namespace: &str,
         offset: command::Offset,
     ) -> Result<&EventMeta, Refusal> {
-        let position = Position::new(offset.index, offset.op);
+        let position = self.position_of(offset).ok_or(Refusal::Stale)?;
         let namespace = self.data.namespaces.get(namespace);
         let event = namespace.and_then(|namespace| namespace.events.get(position));
-        let event = event.filter(|_| self.has_offset(offset.epoch, offset.index));
         let event = event.filter(|event| event.kind != EventKind::Notice);
         event.ok_or(Refusal::Stale)
     }

@@ -93,9 +93,8 @@ impl GroupState {
         self.delete_at(&publish.namespace, offset, EventKind::Announced)?;
         let name = publish.namespace.clone();
         let result = self.add_event(ctx, publish, (scope, pins), effects);
-        if admitted.is_err() {
+        if let Some(position) = self.position_of(offset).filter(|_| admitted.is_err()) {
             // The notice takes the deleted event's place, so that a full namespace does not grow.
-            let position = Position::new(offset.index, offset.op);
             self.change_namespace(&name, |it| it.transitions().evict_at(position));
         }
         result

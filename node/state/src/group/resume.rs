@@ -22,7 +22,6 @@ use roomcast_proto::command::resume::Offset;
 use roomcast_types::ids::{Pid, Position, SocketId};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::join_replay::replay_point;
 use super::sessions::bytes16;
 use super::thin::Touch;
 use super::tokens::void_grants;
@@ -250,8 +249,6 @@ impl GroupState {
         position: Position,
         resume: &command::Resume,
     ) -> Result<ReplayStart, ResumeRefusal> {
-        let is_from_backup = self.is_from_backup(session.connected_at);
-        let is_by_name = resume.subscriber.is_some() && !presents_pid(session, resume);
         match &resume.offset {
             // `unreadable: false` means that the client sent no offset.
             None | Some(Offset::Unreadable(false)) => {
@@ -263,39 +260,52 @@ impl GroupState {
                 Ok(self.default_start(session, resume))
             }
             Some(Offset::Unreadable(true)) => Err(ResumeRefusal::Invalid),
-            Some(Offset::Known(offset)) if !self.has_offset(offset.epoch, offset.index) => {
-                // A subscriber that has received a lost event continues with the retained ones.
-                if let Some(end) = self.data.log.end_before_loss(offset.epoch)
-                    && session.subscription.is_some()
-                    && session.connected_at < self.data.log.lost_before()
-                {
-                    let start = self.cursor(&session.id).unwrap_or_default().max(end);
-                    return Ok((start.max(session.connected_at), ReplayPoint::default()));
-                }
-                // An unmodified client keeps its old offset after it is given a new session and
-                // pid. A client without that pid has not learned that its old session is gone.
-                let split_at = self.last_split_step(&session.namespace);
-                let is_copied = is_from_backup || session.connected_at.index < split_at;
-                if is_copied || (is_by_name && (self.data.log.is_restored() || split_at > 0)) {
-                    return Err(ResumeRefusal::Dropped);
-                }
-                Ok(self.default_start(session, resume))
-            }
             Some(Offset::Known(offset)) => {
-                let known = Position::new(offset.index, offset.op);
+                let Some(known) = self.position_of(*offset) else {
+                    return self.start_after_unknown(session, *offset, resume);
+                };
                 if known > position {
                     return Err(ResumeRefusal::Invalid);
                 }
-                let point = replay_point(*offset, resume.replayed);
+                let point = self.replay_point(known, resume.replayed);
                 let known = point.map_or(known, |point| session.completed_at(point));
                 // The offset belongs to an earlier subscriber with this name. An unmodified client
                 // sends such an offset together with the new pid.
-                if is_by_name && known < session.connected_at {
+                if is_by_name(session, resume) && known < session.connected_at {
                     return Err(ResumeRefusal::Dropped);
                 }
                 Ok((known.max(session.connected_at), point.unwrap_or_default()))
             }
         }
+    }
+
+    /// Returns where the replay starts if the offset is discarded, or belongs to another log.
+    fn start_after_unknown(
+        &self,
+        session: &Session,
+        offset: command::Offset,
+        resume: &command::Resume,
+    ) -> Result<ReplayStart, ResumeRefusal> {
+        let log = &self.data.log;
+        // A subscriber that has received a lost event continues with the retained ones.
+        if let Some(end) = log.end_before_loss(offset.epoch)
+            && session.subscription.is_some()
+            && session.connected_at < log.lost_before()
+        {
+            let start = self.cursor(&session.id).unwrap_or_default().max(end);
+            return Ok((start.max(session.connected_at), ReplayPoint::default()));
+        }
+        // An unmodified client keeps its old offset after it is given a new session and pid. A
+        // client without that pid has not learned that its old session is gone.
+        let split_at = self.last_split_step(&session.namespace);
+        let is_copied = self.is_from_backup(session.connected_at)
+            || session.connected_at.index < split_at
+            || log.reverted_to(offset) >= Some(session.connected_at);
+        let is_continued = self.restore_point(offset).is_some() || split_at > 0;
+        if is_copied || (is_by_name(session, resume) && is_continued) {
+            return Err(ResumeRefusal::Dropped);
+        }
+        Ok(self.default_start(session, resume))
     }
 
     /// Returns where the replay starts for a client without a usable offset.
@@ -487,8 +497,7 @@ impl GroupState {
         let loss = subscription.loss?;
         let lost_at = session.connected_at.max(self.data.log.lost_before());
         let has_offset = matches!(resume.offset, Some(Offset::Known(known))
-            if self.has_offset(known.epoch, known.index)
-                && Position::new(known.index, known.op) >= lost_at);
+            if self.position_of(known) >= Some(lost_at));
         let has_received = self.cursor(&session.id) > Some(lost_at);
         Some(loss).filter(|_| !has_offset && !has_received)
     }
@@ -534,6 +543,10 @@ impl StateView {
 /// Whether the client presents the session's pid, and not only its subscriber name.
 fn presents_pid(session: &Session, resume: &command::Resume) -> bool {
     session.pid.is_some_and(|pid| pid.0[..] == resume.pid[..])
+}
+
+fn is_by_name(session: &Session, resume: &command::Resume) -> bool {
+    resume.subscriber.is_some() && !presents_pid(session, resume)
 }
 
 /// Whether a session has changed its connection after the entry, or since the generation, that an

@@ -75,6 +75,7 @@ const PARTS: &[Part] = &[
     part!(Format::of_level(10), state: write_reserved_pins, read_reserved_pins),
     part!(Format::of_level(10), log: write_lost_writes, read_lost_writes),
     part!(Format::of_level(11), document: write, read),
+    part!(Format::of_level(11), log: write_jumps, read_jumps),
 ];
 
 /// Returns the format that a served level writes. A level without a part of its own keeps the

@@ -3,10 +3,12 @@
 //! - `identity`: the values that are fixed when a group is bootstrapped.
 //! - `bucket`: maps namespaces to groups.
 //! - `lineage`: the logs that a restored log continues.
+//! - `numbering`: the numbers by which offsets name entries.
 
 mod bucket;
 mod identity;
 mod lineage;
+mod numbering;
 
 use roomcast_proto::command;
 use roomcast_types::ids::{GroupId, NodeId, Position};
@@ -15,7 +17,9 @@ pub use self::bucket::{BUCKET_COUNT, bucket_of, default_table};
 pub(crate) use self::identity::GroupIdentity;
 use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
-use crate::features::ACCEPTED_LEVEL_MAX;
+pub(crate) use self::numbering::Jumps;
+pub use self::numbering::Numbering;
+use crate::features::{ACCEPTED_LEVEL_MAX, SERVED_LEVEL_MIN};
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::old_rules::{FeatureLevel, OldRule};
 
@@ -78,6 +82,7 @@ pub(crate) struct LogHead {
     /// Set by the `Founding` command. No other command is applied before it.
     identity: Option<GroupIdentity>,
     lineage: Lineage,
+    pub(crate) jumps: Jumps,
     /// The feature level that all members are known to support.
     level: FeatureLevel,
     assigned_node: GivenNode,
@@ -131,8 +136,26 @@ impl LogHead {
         (!self.lineage.awaits_epoch).then_some(identity.epoch)
     }
 
-    /// Whether an offset with this epoch and entry index names a position of this log.
-    pub(crate) fn has_offset(&self, epoch: u64, index: u64) -> bool {
+    pub(crate) fn numbering(&self) -> Numbering {
+        let (epoch, jumps) = (self.epoch().unwrap_or(0), self.jumps.clone());
+        Numbering { epoch, jumps }
+    }
+
+    /// Returns the position that an offset names in this log.
+    pub(crate) fn position_of(&self, offset: command::Offset) -> Option<Position> {
+        let index = self.jumps.index_of(offset.index).ok()?;
+        (self.has_entry(offset.epoch, index)).then_some(Position::new(index, offset.op))
+    }
+
+    /// If a revert has discarded an offset of this epoch, returns the position before the new
+    /// entries.
+    pub(crate) fn reverted_to(&self, offset: command::Offset) -> Option<Position> {
+        let next = self.jumps.index_of(offset.index).err()?;
+        (self.epoch() == Some(offset.epoch)).then_some(Position::new(next, 0).previous())
+    }
+
+    /// Whether this log has the entry that had this index in this epoch.
+    pub(crate) fn has_entry(&self, epoch: u64, index: u64) -> bool {
         let shares = |of: &Ancestor| of.epoch == epoch && index <= of.shared_through;
         self.epoch() == Some(epoch) || self.lineage.ancestors.iter().any(shares)
     }
@@ -177,6 +200,12 @@ impl LogHead {
 
     /// Moves to the next entry.
     pub(crate) fn advance(&mut self, index: u64, command: &command::Command) {
+        if let Some(command::command::Body::Jump(jump)) = &command.body
+            && self.level.0 >= SERVED_LEVEL_MIN
+        {
+            // Raft's own entries before the jump may have the indexes of discarded events too.
+            self.jumps.add(self.index + 1, jump.number);
+        }
         self.index = index;
         self.time_us = self
             .time_us
@@ -223,7 +252,7 @@ impl LogHead {
 
     /// Starts an epoch after a rollback. Returns false if the log has already had that epoch.
     pub(crate) fn begin_epoch(&mut self, new: command::NewEpoch) -> bool {
-        let is_due = !self.has_offset(new.epoch, 0);
+        let is_due = !self.has_entry(new.epoch, 0);
         let Some(identity) = self.identity.as_mut().filter(|_| is_due) else {
             return false;
         };
@@ -317,6 +346,15 @@ impl LogHead {
 
     pub(crate) fn read_lost_writes(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
         self.lost_writes = Wire::get(from)?;
+        Ok(())
+    }
+
+    pub(crate) fn write_jumps(&self, out: &mut ValueWriter) {
+        self.jumps.put(out);
+    }
+
+    pub(crate) fn read_jumps(&mut self, from: &mut ValueReader<'_>) -> Decoded<()> {
+        self.jumps = Wire::get(from)?;
         Ok(())
     }
 

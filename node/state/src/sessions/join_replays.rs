@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
+use roomcast_proto::offset::ResumeOffset;
 use roomcast_types::ids::Position;
 
 use super::session::Session;
 use crate::effects::Event;
 use crate::format::{SnapshotError, ValueReader, ValueWriter, wire_struct};
+use crate::log::Numbering;
 use crate::retention::EventMeta;
 use crate::rooms::RoomTable;
 
@@ -24,6 +26,16 @@ pub struct ReplayPoint {
 impl ReplayPoint {
     /// The place of a gap notice within a replay. It precedes every event of a log.
     pub const GAP_NOTICE: Position = Position::new(1, 0);
+
+    /// Converts the point to the offset that clients see.
+    #[must_use]
+    pub fn offset(self, numbering: &Numbering) -> ResumeOffset {
+        let event = numbering.offset(self.event);
+        ResumeOffset {
+            offset: numbering.offset(self.join),
+            replayed: Some((event.index, event.op)),
+        }
+    }
 
     /// Returns how far the replay of `join` has come at this point, unless it is over.
     pub(super) fn progress_of(self, join: Position) -> Position {

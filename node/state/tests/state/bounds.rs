@@ -172,9 +172,9 @@ fn an_unsupported_command_fails_and_leaves_the_state_unchanged() {
     ));
     assert!(matches!(refuse(b""), ApplyError::UnknownVersion(0)));
     assert!(matches!(refuse(b"\xff\xff"), ApplyError::Undecodable(_)));
-    // Field 21, length-delimited and empty.
-    let unknown = [command.encode_to_vec(), vec![0xaa, 0x01, 0x00]].concat();
-    assert!(matches!(refuse(&unknown), ApplyError::UnknownBody(21)));
+    // Field 22, length-delimited and empty.
+    let unknown = [command.encode_to_vec(), vec![0xb2, 0x01, 0x00]].concat();
+    assert!(matches!(refuse(&unknown), ApplyError::UnknownBody(22)));
     let batch = Some(Body::Batch(script::batch(
         10,
         1,
@@ -432,7 +432,7 @@ fn a_log_remembers_its_last_256_earlier_epochs() {
     for epoch in 8..=8 + 256 {
         group.line(&format!("epoch {epoch} through=2"));
     }
-    assert!(!group.state.has_offset(7, 2) && group.state.has_offset(8, 2));
+    assert!(!group.state.has_entry(7, 2) && group.state.has_entry(8, 2));
     assert_eq!(GroupState::decode(&group.state.encode()), Ok(group.state));
 }
 

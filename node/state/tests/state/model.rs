@@ -92,6 +92,8 @@ pub(crate) struct Model {
     pub(crate) epoch: u64,
     /// Epoch and entry index of every offset of earlier logs that a restore has kept valid.
     pub(crate) inherited: BTreeSet<(u64, u64)>,
+    /// The first entry of each restart, and how many numbers the offsets skip before it.
+    pub(crate) restarts: BTreeMap<u64, u64>,
     /// The sessions that were in the latest backup; `None` in a log that was never restored.
     pub(crate) backed_up: Option<BTreeSet<(SocketId, Position)>>,
     /// Whether those sessions came from copies of disks instead.
@@ -222,6 +224,7 @@ impl Model {
             creators: BTreeMap::new(),
             index: 0,
             records: ModelRecords::default(),
+            restarts: BTreeMap::new(),
             noted: None,
             closing: BTreeMap::new(),
             has_deferred: false,
@@ -263,8 +266,22 @@ impl Model {
         }
     }
 
-    pub(crate) fn has_offset(&self, offset: &command::Offset) -> bool {
-        offset.epoch == self.epoch || self.inherited.contains(&(offset.epoch, offset.index))
+    /// The number by which offsets name an entry.
+    pub(crate) fn number(&self, index: u64) -> u64 {
+        index + self.restarts.range(..=index).map(|it| it.1).sum::<u64>()
+    }
+
+    /// The first entry whose number is at least the offset's.
+    pub(crate) fn entry_from(&self, offset: &command::Offset) -> u64 {
+        let found = (0..).find(|index| self.number(*index) >= offset.index);
+        found.expect("numbers increase")
+    }
+
+    pub(crate) fn position(&self, offset: &command::Offset) -> Option<Position> {
+        let index = self.entry_from(offset);
+        let is_shared = self.inherited.contains(&(offset.epoch, index));
+        (self.number(index) == offset.index && (offset.epoch == self.epoch || is_shared))
+            .then_some(Position::new(index, offset.op))
     }
 
     /// Applies proposed overrides: all of them or none.

@@ -15,8 +15,8 @@ impl Model {
     ) -> Result<OpResult, Refusal> {
         let id = self.owned(incarnation, &ack.socket)?;
         let offset = ack.offset.ok_or(Refusal::Invalid)?;
-        let handled = Position::new(offset.index, offset.op);
-        if !self.has_offset(&offset) || handled > at {
+        let handled = self.position(&offset).ok_or(Refusal::Invalid)?;
+        if handled > at {
             return Err(Refusal::Invalid);
         }
         let session = self.sessions.get_mut(&id).expect("owned");

@@ -367,8 +367,7 @@ impl Model {
     }
 
     fn delete(&mut self, delete: &command::DeleteEvent) -> Result<OpResult, Refusal> {
-        let offset = delete.offset.filter(|offset| self.has_offset(offset));
-        let at = offset.map(|offset| Position::new(offset.index, offset.op));
+        let at = delete.offset.and_then(|offset| self.position(&offset));
         let mut events = (self.events.iter_mut()).filter(|it| !it.dropped && !it.is_notice);
         let event = events.find(|it| Some(it.position) == at && it.namespace == delete.namespace);
         event.ok_or(Refusal::Stale)?.deleted = true;
@@ -458,7 +457,7 @@ impl Model {
         let Some(offset) = publish.deletes else {
             return Ok(None);
         };
-        let at = Position::new(offset.index, offset.op);
+        let at = self.position(&offset).ok_or(Refusal::Stale)?;
         self.delete(&command::DeleteEvent {
             namespace: publish.namespace.clone(),
             offset: publish.deletes,
@@ -584,7 +583,9 @@ impl Model {
             return Err(ResumeRefusal::Dropped);
         }
         let lost_after = match &resume.offset {
-            Some(Offset::Known(known)) if !self.has_offset(known) => self.end_before_loss(known),
+            Some(Offset::Known(known)) if self.position(known).is_none() => {
+                self.end_before_loss(known)
+            }
             _ => None,
         };
         if let Some(end) = lost_after
@@ -600,16 +601,23 @@ impl Model {
         let start = match &resume.offset {
             None => begin,
             Some(Offset::Unreadable(_)) => return Err(ResumeRefusal::Invalid),
-            Some(Offset::Known(known)) if !self.has_offset(known) => begin,
-            Some(Offset::Known(known)) => Position::new(known.index, known.op),
+            Some(Offset::Known(known)) => self.position(known).unwrap_or(begin),
         };
         if start > at {
             return Err(ResumeRefusal::Invalid);
         }
         let is_known =
-            matches!(&resume.offset, Some(Offset::Known(known)) if self.has_offset(known));
+            matches!(&resume.offset, Some(Offset::Known(known)) if self.position(known).is_some());
         let is_by_name = resume.subscriber.is_some() && session.pid != resume.pid;
         if is_known && is_by_name && start < session.connect {
+            return Err(ResumeRefusal::Dropped);
+        }
+        // An unknown offset of this epoch was discarded by a revert of the disks.
+        if let Some(Offset::Known(known)) = &resume.offset
+            && !is_known
+            && known.epoch == self.epoch
+            && (is_by_name || session.connect.index < self.entry_from(known))
+        {
             return Err(ResumeRefusal::Dropped);
         }
         if let Some(backed_up) = self.backed_up.as_ref().filter(|_| !is_known) {

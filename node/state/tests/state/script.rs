@@ -498,6 +498,9 @@ pub(crate) fn command(line: &str, operations: &[&str]) -> Option<command::Comman
             shared_through: words.number("through").expect("through"),
             loss: words.number("loss").unwrap_or(0),
         })),
+        "jump" => Some(Body::Jump(command::Jump {
+            number: words.word().parse().expect("a number"),
+        })),
         "memory" => Some(Body::MemoryLimit(command::MemoryLimit {
             capacity: words.word().parse().expect("a capacity"),
             own_bytes: words.number("own").expect("own"),

@@ -85,6 +85,10 @@ pub(crate) enum Step {
         /// The ID of the latest loss, or 0.
         loss: u64,
     },
+    /// The nodes restart, and a revert of their disks may have discarded so many entries.
+    Restart {
+        discarded: u64,
+    },
 }
 
 /// One operation, still without ids.
@@ -138,6 +142,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (0..3u64).prop_map(|unconfirmed| Step::Restore { unconfirmed }),
         1 => (0..3u64, 0..3u64)
             .prop_map(|(unconfirmed, loss)| Step::NewEpoch { unconfirmed, loss }),
+        2 => (1..6u64).prop_map(|discarded| Step::Restart { discarded }),
     ]
 }
 
@@ -274,7 +279,7 @@ impl World {
         let namespace = NAMESPACES[usize::from(act.odd)].to_owned();
         let offset = Some(command::Offset {
             epoch: self.some_epoch(act),
-            index: at.index,
+            index: self.model.number(at.index),
             op: at.op,
         });
         if act.number % 5 < 3 {
@@ -420,7 +425,8 @@ impl World {
         (self.model.epoch - back).max(EPOCH)
     }
 
-    /// Returns a slightly earlier offset, or rarely a future one.
+    /// Returns a slightly earlier offset, or rarely a future one. After a restart, it may be
+    /// a discarded one.
     fn offset(&self, epoch: u64, number: u64) -> command::Offset {
         let back = (number / 8) % 12;
         let op = if number.is_multiple_of(7) {
@@ -430,7 +436,7 @@ impl World {
         };
         command::Offset {
             epoch,
-            index: (self.index + 2).saturating_sub(back),
+            index: (self.model.number(self.index) + 2).saturating_sub(back),
             op,
         }
     }

@@ -511,6 +511,26 @@ fn a_gateway_receives_replays_takeovers_losses_and_recipients() {
 }
 
 #[test]
+fn a_gateway_continues_after_a_restart_but_not_after_a_revert_of_its_entries() {
+    for (applied, continues) in [(2, true), (3, false)] {
+        let [mut before, mut after] = [(); 2].map(|()| Replica::default());
+        let log = ["found epoch=7", "register 10 node=1 address=h:1", "tick"];
+        for line in &log[..applied] {
+            before.apply(&entry(line, &[]));
+        }
+        for line in [log[0], log[1], "jump 1000", "tick"] {
+            after.apply(&entry(line, &[]));
+        }
+        let mut gateway = LocalState::default();
+        let start = Page::decode(&Page::encode_start(&before.state)).unwrap();
+        gateway.apply_page(start).unwrap();
+        let page = Page::decode(&after.page(1, applied as u64).unwrap()).unwrap();
+        assert_eq!(gateway.apply_page(page).is_some(), continues);
+        assert_eq!(gateway.numbering() == after.state.numbering(), continues);
+    }
+}
+
+#[test]
 fn a_gateway_follows_its_sessions_through_a_fence_and_a_purge() {
     let connects = ["connect s1 pid=p1 /a", "connect s2 /a recovery=off"];
     let log = [

@@ -222,6 +222,7 @@ impl World {
             }
             Step::Restore { unconfirmed } => self.restore(*unconfirmed),
             Step::NewEpoch { unconfirmed, loss } => self.new_epoch(*unconfirmed, *loss),
+            Step::Restart { discarded } => self.restart(*discarded),
             Step::Memory { free, of_sessions } => self.limit_memory(*free, *of_sessions),
             Step::Repeat { back } => self.repeat(*back),
             Step::Gap => {
@@ -258,6 +259,12 @@ impl World {
         };
         self.apply(0, Some(Body::Founding(founding)));
         self.register_again();
+    }
+
+    fn restart(&mut self, discarded: u64) {
+        self.model.restarts.insert(self.index + 1, discarded);
+        let number = self.model.number(self.index + 1);
+        self.apply(0, Some(Body::Jump(command::Jump { number })));
     }
 
     fn new_epoch(&mut self, unconfirmed: u64, loss: u64) {
@@ -378,7 +385,7 @@ impl World {
             }),
             offset: Some(command::Offset {
                 epoch: self.model.epoch,
-                index: session.cursor.index,
+                index: self.model.number(session.cursor.index),
                 op: session.cursor.op,
             }),
             replayed: None,
@@ -447,7 +454,11 @@ impl World {
             // one budget does not reject the growth of the other.
             if result == Some((number, at, OpResult::Refused(Refusal::Overloaded))) {
                 self.check_scarcity(op);
-                assert_eq!(deleted_by(op), None, "a deletion needs no memory");
+                assert_eq!(
+                    deleted_by(&self.model, op),
+                    None,
+                    "a deletion needs no memory"
+                );
                 let otherwise = self.model.clone().operate(incarnation, at, op);
                 assert!(!matches!(otherwise, OpResult::Duplicate { .. }), "{op:?}");
                 continue;
@@ -465,7 +476,8 @@ impl World {
                     .insert(incarnation, (ops.clone(), number));
                 return assert_eq!((result, is_suspended), (None, true));
             }
-            if let Some(deleted) = deleted_by(op).filter(|_| expected == OpResult::Done)
+            if let Some(deleted) =
+                deleted_by(&self.model, op).filter(|_| expected == OpResult::Done)
                 && self.was_full(&before, (incarnation, last + 1), &ops[..=number as usize])
             {
                 self.check_scarcity(op);
@@ -558,9 +570,9 @@ fn grows_sessions(op: &command::Op) -> Option<bool> {
 }
 
 /// Returns the event that an operation deletes with a notice.
-fn deleted_by(op: &command::Op) -> Option<Position> {
+fn deleted_by(model: &Model, op: &command::Op) -> Option<Position> {
     let command::op::Kind::Publish(publish) = op.kind.as_ref()? else {
         return None;
     };
-    publish.deletes.map(|at| Position::new(at.index, at.op))
+    model.position(&publish.deletes?)
 }

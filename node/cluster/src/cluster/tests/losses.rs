@@ -10,7 +10,7 @@ use roomcast_testkit::wait::{ensure, eventually, until_within};
 use roomcast_types::ids::Position;
 
 use super::*;
-use crate::{Completion, Wait, WholeReplica, offset};
+use crate::{Completion, Wait, WholeReplica};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -105,7 +105,7 @@ async fn only_the_events_without_a_copy_are_lost(node_count: u64) {
     let is_complete = || nodes.iter().all(|node| !replica(node).lacks_entries());
     until_within(LIMIT, "no node lacks an entry", is_complete).await;
 
-    let [first, last] = [2, 3].map(|at| offset(replica(&nodes[0]).epoch(), events[at]));
+    let [first, last] = [2, 3].map(|at| replica(&nodes[0]).numbering().offset(events[at]));
     let report = format!(r#"namespace "/", room "inbox": 2 events from offset {first} to {last}"#);
     events.drain(2..4);
     for node in &nodes {

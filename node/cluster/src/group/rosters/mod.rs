@@ -27,7 +27,6 @@ use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Group;
-use crate::replica::offset;
 use crate::replica::remote::ReadFailure;
 use crate::socket::LocalSocket;
 
@@ -143,12 +142,11 @@ impl RoomWatch {
             let mut inboxes = self.group.inboxes();
             (inboxes.take(self.id), inboxes.log)
         };
-        let (_, epoch) = log;
         let (position, update) = match pending {
             Pending::Nothing => return Ok(None),
             Pending::Changes(position, changes) => {
                 return Ok(Some((
-                    offset(epoch, position),
+                    self.group.numbering().offset(position),
                     RoomUpdate::Changes(changes),
                 )));
             }
@@ -160,7 +158,7 @@ impl RoomWatch {
             return Err(ReadFailure::Unavailable.into());
         }
         inboxes.set_read(self.id, position);
-        Ok(Some((offset(epoch, position), update)))
+        Ok(Some((self.group.numbering().offset(position), update)))
     }
 
     /// Makes the next update list all members, because the caller has discarded its copy.

@@ -53,7 +53,7 @@ impl Decoded {
 /// Loads a group's entries from one source, one page at a time. Namespaces take turns.
 #[derive(Debug, Default)]
 pub(super) struct Loader {
-    /// The events that reads wait for, by epoch and position.
+    /// The events that reads wait for, by the ID of the log and their position.
     wanted: Shared<(u64, Position), OnceLock<LoggedEvent>>,
     /// Lets one read of each namespace wait for `turn`.
     namespaces: Shared<Arc<str>, Mutex<()>>,
@@ -73,7 +73,7 @@ impl Loader {
         load_max: Duration,
         source: Source<'_>,
     ) -> Found {
-        let hold = |at: &Position| (*at, self.wanted.hold((read.epoch, *at)));
+        let hold = |at: &Position| (*at, self.wanted.hold((read.log_id, *at)));
         let wanted: Vec<_> = positions.iter().map(hold).collect();
         let namespace = self.namespaces.hold(Arc::clone(&read.namespace));
         let missing = |examined: usize| {
@@ -94,7 +94,8 @@ impl Loader {
                 let _first = namespace.lock().await;
                 let turn = Arc::clone(&self.turn).lock_owned().await;
                 let indexes = Some(missing(examined)).filter(|it| !it.is_empty())?;
-                let (loader, load, epoch) = (Arc::clone(self), source(indexes.clone()), read.epoch);
+                let (loader, load, log_id) =
+                    (Arc::clone(self), source(indexes.clone()), read.log_id);
                 // A disk continues if the read is dropped, so the load holds the turn.
                 let load = edge::spawn(async move {
                     let _turn = turn;
@@ -102,7 +103,7 @@ impl Loader {
                     let loaded = load.await;
                     *loader.began.lock() = None;
                     let (commands, count) = loaded?;
-                    loader.distribute(epoch, commands);
+                    loader.distribute(log_id, commands);
                     Some(count)
                 });
                 let last = indexes[load.await.ok()??.clamp(1, indexes.len()) - 1];
@@ -129,12 +130,12 @@ impl Loader {
         }
     }
 
-    fn distribute(&self, epoch: u64, commands: BTreeMap<u64, Bytes>) {
+    fn distribute(&self, log_id: u64, commands: BTreeMap<u64, Bytes>) {
         for (index, command) in commands {
             let Some(mut entry) = Decoded::new(command) else {
                 continue;
             };
-            let key = |op| (epoch, Position::new(index, op));
+            let key = |op| (log_id, Position::new(index, op));
             for ((_, position), wanted) in self.wanted.range(key(0)..=key(u32::MAX)) {
                 if wanted.get().is_none()
                     && let Some(event) = entry.copy(position)

@@ -70,7 +70,7 @@ impl History {
         let request = ReadEventsRequest {
             header: Some(peers.header(node)),
             group: self.group,
-            epoch: read.epoch,
+            log_id: read.log_id,
             namespace: read.namespace.to_string(),
             indexes: positions.iter().map(|at| at.index).collect(),
             ops: positions.iter().map(|at| at.op).collect(),
@@ -134,7 +134,7 @@ impl History {
                 .map(|(index, op)| Position::new(index, op))
                 .collect(),
             namespace: request.namespace.into(),
-            epoch: request.epoch,
+            log_id: request.log_id,
             wait: match request.has_deadline {
                 true => Wait::Limited,
                 false => Wait::Unlimited,
@@ -142,7 +142,7 @@ impl History {
         };
         self.reaches_for_peer(read.last_index()).await?;
         let size = read.cut(&self.replica);
-        let size = size.filter(|_| self.replica.epoch() == read.epoch);
+        let size = size.filter(|_| self.replica.numbering().log_id() == read.log_id);
         let size =
             size.ok_or_else(|| Status::unavailable("this node has no replica of that log"))?;
         let (mut page, mut reserved) = (EventPage::default(), None);

@@ -154,7 +154,7 @@ fn a_page_counts_the_memory_of_its_room_names() {
         let mut read = Read {
             positions: (0..100).map(|op| Position::new(3, op)).collect(),
             namespace: "/chat".into(),
-            epoch: 0,
+            log_id: 0,
             wait: Wait::Limited,
         };
         read.cut_to_page(&group.state);

@@ -4,10 +4,10 @@ use roomcast_engine::SessionHandle;
 use roomcast_state::ReplayPoint;
 
 use super::*;
-use crate::socket::encoded::{Encoded, replayed_offset};
+use crate::socket::encoded::Encoded;
 use crate::socket::meta::MetaView;
 use crate::socket::unlogged::Stamped;
-use crate::testing::{event, session};
+use crate::testing::{event, numbering, session};
 
 const BYTES: usize = 500_000;
 
@@ -33,7 +33,7 @@ fn counted(frames: &[Arc<Frames>]) -> usize {
 fn live_and_replayed_variants_of_a_logged_event_count_once() {
     for parser in Parser::ALL {
         let (event, payloads) = (large(36), LoggedPayloads::default());
-        let encoded = || Encoded::new(&event, 35, parser, &payloads);
+        let encoded = || Encoded::new(&event, numbering(35), parser, &payloads);
         let mut live = encoded();
         let mut frames = vec![live.frames(true), live.frames(false)];
         for number in 0..50 {
@@ -45,7 +45,7 @@ fn live_and_replayed_variants_of_a_logged_event_count_once() {
                 live.ack_request(number),
                 live.with_meta(MetaView::default(), true, Some(number)),
                 encoded().with_meta(MetaView::default(), true, None),
-                encoded().for_join(None, Some(replayed_offset(35, join))),
+                encoded().for_join(None, Some(join.offset(&numbering(35)))),
             ]);
         }
         assert!(frames.iter().all(|frames| frames.len() > BYTES));
@@ -55,7 +55,7 @@ fn live_and_replayed_variants_of_a_logged_event_count_once() {
 
 #[test]
 fn the_stamps_of_an_unlogged_event_count_once() {
-    let mut stamped = Stamped::new(Arc::new(large(0)), 35, Parser::Json);
+    let mut stamped = Stamped::new(Arc::new(large(0)), numbering(35), Parser::Json);
     let stamp = |index| stamped.frames(true, Position::new(index, 0));
     let frames: Vec<_> = (0..200).map(stamp).collect();
     assert!((BYTES..BYTES * 5 / 4).contains(&counted(&frames)));
@@ -64,8 +64,9 @@ fn the_stamps_of_an_unlogged_event_count_once() {
 #[test]
 fn a_payload_belongs_to_one_event_and_is_forgotten_with_its_frames() {
     let payloads = LoggedPayloads::default();
-    let frames =
-        |event: &Event, epoch| Encoded::new(event, epoch, Parser::Json, &payloads).frames(false);
+    let frames = |event: &Event, epoch| {
+        Encoded::new(event, numbering(epoch), Parser::Json, &payloads).frames(false)
+    };
     let (first, mut other) = (large(1), large(2));
     let held = frames(&first, 35);
     assert!(frames(&other, 35).packets() != held.packets());

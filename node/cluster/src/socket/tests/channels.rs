@@ -12,7 +12,7 @@ use roomcast_types::limits;
 
 use super::{Interrupted, at, catching_up, live_from};
 use crate::socket::local::LocalSocket;
-use crate::testing::{Reader, text, texts};
+use crate::testing::{Reader, numbering, text, texts};
 
 const CHANNEL: u32 = 7;
 const MIB: usize = 1024 * 1024;
@@ -48,7 +48,7 @@ fn repeated_fragments_are_joined_once() {
     ];
     for index in [0, 2, 0, 1, 1, 2, 2] {
         let (kind, data) = parts[index];
-        socket.accept(packet(index as u64 + 1, kind, data), at(5), 0);
+        socket.accept(packet(index as u64 + 1, kind, data), at(5), &numbering(0));
     }
     assert_eq!(texts(&session), ["431[123]"]);
 }
@@ -57,17 +57,17 @@ fn repeated_fragments_are_joined_once() {
 fn another_process_gets_a_new_channel() {
     let (socket, session) = live_from(at(5), 10);
     bind(&socket);
-    socket.accept(packet(1, Kind::Fragment, "[1"), at(5), 0);
+    socket.accept(packet(1, Kind::Fragment, "[1"), at(5), &numbering(0));
     assert_eq!(socket.bind_channel("first", 8, &Arc::default()), CHANNEL);
     let channel = socket.bind_channel("second", 9, &Arc::default());
-    socket.accept(packet(1, Kind::Ack, "[2]"), at(5), 0);
+    socket.accept(packet(1, Kind::Ack, "[2]"), at(5), &numbering(0));
     socket.accept(
         Packet {
             channel,
             ..packet(1, Kind::Ack, "[3]")
         },
         at(5),
-        0,
+        &numbering(0),
     );
     assert_eq!(texts(&session), ["431[3]"]);
 }
@@ -89,7 +89,7 @@ fn a_malformed_packet_closes_the_connection() {
     ] {
         let (socket, session) = live_from(at(5), 10);
         bind(&socket);
-        socket.accept(malformed, at(5), 0);
+        socket.accept(malformed, at(5), &numbering(0));
         assert_eq!(close_reason(&session), Some(CloseReason::ServerClosed));
         assert_eq!(texts(&session), [""; 0]);
     }
@@ -109,7 +109,7 @@ fn each_limit_closes_the_connection_of_a_client_that_does_not_read() {
         bind(&socket);
         for sequence in 1..=count as u64 + 1 {
             assert!(!session.is_closed(), "{kind:?} {sequence}");
-            socket.accept(packet(sequence, kind, data.clone()), at(5), 0);
+            socket.accept(packet(sequence, kind, data.clone()), at(5), &numbering(0));
         }
         assert_eq!(close_reason(&session), Some(CloseReason::SlowConsumer));
     }
@@ -119,10 +119,10 @@ fn each_limit_closes_the_connection_of_a_client_that_does_not_read() {
 async fn a_disconnect_follows_the_backlog_of_a_slow_client() {
     let (socket, session) = live_from(at(5), 1);
     bind(&socket);
-    socket.accept(packet(1, Kind::Ack, "[1]"), at(5), 0);
+    socket.accept(packet(1, Kind::Ack, "[1]"), at(5), &numbering(0));
     socket.deliver(at(6), None, |_| text("event"));
-    socket.accept(packet(2, Kind::Ack, "[2]"), at(6), 0);
-    socket.kick(true, "test", 0);
+    socket.accept(packet(2, Kind::Ack, "[2]"), at(6), &numbering(0));
+    socket.kick(true, "test", &numbering(0));
     let mut reader = Reader::new(session.clone());
     for expected in ["431[1]", "event", "431[2]", "41"] {
         assert_eq!(reader.read(1), [expected]);
@@ -139,8 +139,8 @@ async fn a_close_during_a_replay_follows_the_earlier_events_and_precedes_the_lat
         if is_buffered {
             socket.hold_live();
         }
-        socket.accept(packet(1, Kind::Ack, "[1]"), at(8), 0);
-        socket.accept(packet(2, Kind::Close, ""), at(9), 0);
+        socket.accept(packet(1, Kind::Ack, "[1]"), at(8), &numbering(0));
+        socket.accept(packet(2, Kind::Close, ""), at(9), &numbering(0));
         socket.deliver(at(10), None, |_| text("later"));
         assert_eq!(socket.deliver_replayed(at(5), &text("missed")), Ok(()));
         let last_step = match is_buffered {
@@ -162,7 +162,11 @@ fn the_packets_of_a_client_that_does_not_read_stay_within_its_share_of_the_pool(
     let pool = &session.account().memory().deliveries;
     let _others = pool.charge("others", pool.capacity() - 20 * MIB);
     for sequence in 1..=20 {
-        socket.accept(packet(sequence, Kind::Ack, large.clone()), at(5), 0);
+        socket.accept(
+            packet(sequence, Kind::Ack, large.clone()),
+            at(5),
+            &numbering(0),
+        );
     }
     assert_eq!(close_reason(&session), Some(CloseReason::SlowConsumer));
     assert!((2 * MIB..5 * MIB).contains(&pool.free()));

@@ -12,7 +12,7 @@ use super::channels::{bind, packet};
 use crate::socket::local::LocalSocket;
 use crate::socket::quota::FrameQuota;
 use crate::socket::replay::{Advanced, Interrupted};
-use crate::testing::{Begun, Reader, identity, session, text};
+use crate::testing::{Begun, Reader, identity, numbering, session, text};
 
 /// What one operation of the log means for the socket under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -186,8 +186,11 @@ impl Model {
         let packets = self.log[..=index].iter();
         let sequence = packets.filter(|(_, means)| *means == Means::Packet).count();
         let data = format!(r#"["{}"]"#, self.log[index].0);
-        self.socket
-            .accept(packet(sequence as u64, Kind::Ack, data), position, 0);
+        self.socket.accept(
+            packet(sequence as u64, Kind::Ack, data),
+            position,
+            &numbering(0),
+        );
     }
 
     fn start_catch_ups(&mut self) {

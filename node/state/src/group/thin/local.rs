@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use roomcast_proto::command;
+use roomcast_proto::offset::Offset;
 use roomcast_types::ids::{GroupId, Incarnation, NodeId, Position, SocketId};
 
 use super::copies::Change;
@@ -14,7 +16,7 @@ use crate::effects::Effect;
 use crate::fences::{Fence, Fences};
 use crate::group::{GroupState, StateView};
 use crate::group_settings::GroupSettings;
-use crate::log::{GivenNode, LogHead};
+use crate::log::{GivenNode, LogHead, Numbering};
 use crate::sessions::{Presence, Session};
 use crate::settings::Settings;
 
@@ -103,6 +105,14 @@ impl LocalState {
             .is_some_and(|it| it.index <= state.log.index())
         {
             return None;
+        }
+        if let Some((_, Contents { jumps, .. })) = &page.header {
+            // The numbers differ if a revert has discarded entries that this gateway has applied.
+            let index = state.log.index();
+            (jumps.number_of(index) == state.log.jumps.number_of(index)).then_some(())?;
+            if jumps.latest() > state.log.jumps.latest() {
+                state.log.jumps = jumps.clone();
+            }
         }
         state.log.follow_mark(mark.index, mark.log_time_us);
         thin.last_change = thin.last_change.max(mark.last_change);
@@ -200,10 +210,22 @@ impl LocalState {
         self.state.given_node()
     }
 
-    /// See [`StateView::has_offset`].
+    /// See [`StateView::has_entry`].
     #[must_use]
-    pub fn has_offset(&self, epoch: u64, index: u64) -> bool {
-        self.state.has_offset(epoch, index)
+    pub fn has_entry(&self, epoch: u64, index: u64) -> bool {
+        self.state.has_entry(epoch, index)
+    }
+
+    /// See [`StateView::numbering`].
+    #[must_use]
+    pub fn numbering(&self) -> Numbering {
+        self.state.numbering()
+    }
+
+    /// Returns the position of an offset, unless the offset is discarded or from another log.
+    #[must_use]
+    pub fn position_of(&self, offset: Offset) -> Option<Position> {
+        self.state.position_of(command::Offset::of(offset))
     }
 
     /// Iterates over the epochs in whose offsets an entry can appear, newest first.
@@ -217,10 +239,10 @@ impl LocalState {
         self.state.log.kept_epoch(index)
     }
 
-    /// See [`StateView::restore_point`].
+    /// Where a reader with a discarded offset continues, if the log was reverted or restored.
     #[must_use]
-    pub fn restore_point(&self) -> Option<Position> {
-        self.state.restore_point()
+    pub fn restore_point(&self, discarded: Offset) -> Option<Position> {
+        self.state.restore_point(command::Offset::of(discarded))
     }
 
     /// Returns the session of a socket that is or recently was on this node. On a gateway it

@@ -13,7 +13,7 @@ use crate::effects::Recipients;
 use crate::fences::Fences;
 use crate::format::{Decoded, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::group::StateView;
-use crate::log::{GivenNode, GroupIdentity, Lineage};
+use crate::log::{GivenNode, GroupIdentity, Jumps, Lineage};
 use crate::settings::{Settings, read_grace_ms};
 
 /// How far the log has come.
@@ -79,6 +79,7 @@ impl Wire for Header {
 pub(super) struct Contents {
     pub(super) epoch: u64,
     pub(super) lineage: Lineage,
+    pub(super) jumps: Jumps,
     pub(super) settings: Settings,
     pub(super) feature_level: u32,
     pub(super) assigned_node: GivenNode,
@@ -109,7 +110,8 @@ pub(super) struct Start {
 wire_struct! { Mark { through, index, log_time_us, last_change } }
 wire_struct! {
     Contents {
-        epoch, lineage, settings, feature_level, assigned_node, summary; skip fences, document
+        epoch, lineage, jumps, settings, feature_level, assigned_node, summary;
+        skip fences, document
     }
 }
 wire_struct! { Summary { gateways, connected, away, last_event } }
@@ -154,6 +156,7 @@ impl StateView {
         let contents = Contents {
             epoch: self.log.identity().map_or(0, |identity| identity.epoch),
             lineage: self.log.lineage().clone(),
+            jumps: self.log.jumps.clone(),
             settings: Settings::clone(&self.settings),
             feature_level: self.feature_level(),
             assigned_node: self.log.assigned_node(),

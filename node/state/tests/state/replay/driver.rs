@@ -116,7 +116,7 @@ impl Replay {
             let mut raised = self.state.clone();
             let applied = raised.apply_command(self.index() + 1, &raise);
             applied.expect("a known command");
-            self.digest.update(&hash_without_document(&raised));
+            self.digest.update(&hash_as_format_13(&raised));
         }
     }
 
@@ -150,10 +150,13 @@ impl Replay {
     }
 }
 
-/// The pinned hashes cover format 13. Format 14 appends the document, which no old log has.
-fn hash_without_document(state: &GroupState) -> [u8; 16] {
+/// The pinned hashes cover format 13. Format 14 appends the document and the jumps, which no old
+/// log has.
+fn hash_as_format_13(state: &GroupState) -> [u8; 16] {
     let encoded = state.encode();
-    let earlier = encoded.strip_suffix(&[0; 6]).expect("no document");
+    let earlier = encoded
+        .strip_suffix(&[0; 7])
+        .expect("no document and no jump");
     let parts = earlier.strip_prefix(b"RCGS\x0e").expect("format 14");
     xxh3_128(&[b"RCGS\x0d", parts].concat()).to_le_bytes()
 }

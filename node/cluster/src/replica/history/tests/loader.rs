@@ -34,7 +34,7 @@ impl Disk {
         let read = Read {
             positions: indexes.map(|index| Position::new(index, op)).collect(),
             namespace: namespace.into(),
-            epoch: 0,
+            log_id: 0,
             wait: Wait::Unlimited,
         };
         let source = |indexes: Vec<u64>| {
