@@ -183,7 +183,7 @@ test("the emitter, the adapter and its reader name a certificate error, once eac
     emitter.outbox.stop();
     follower.close();
   });
-  const counts = () => options.map(({ nodes: [node] }) => seen.filter((text) => text.includes(node) && text.includes("certificate")).length);
+  const counts = () => options.map(({ nodes: [node] }) => seen.filter((text) => text.includes(new URL(node).host) && /certificate.* is retried/.test(text)).length);
   await until(() => counts().every(Boolean));
   await sleep(1000);
   assert.deepEqual(counts(), [1, 1, 1]);

@@ -8,7 +8,7 @@ import { Server } from "socket.io";
 import { io as connect } from "socket.io-client";
 import { Processes } from "../dist/esm/backend/processes.js";
 import { createAdapter, Emitter, useRoomcast } from "../dist/esm/index.js";
-import { Node } from "../dist/esm/nodes.js";
+import { Nodes } from "../dist/esm/nodes.js";
 import { proxy } from "./proxy.mjs";
 import { application, client, heard, nodes, ports, program, sleep, stranger, survive, until } from "./world.mjs";
 
@@ -195,7 +195,7 @@ describe("in namespaces of their own", { concurrency: true }, () => {
   test("an abandoned connection to a hung node is closed", async (t) => {
     const hung = createTcpServer().unref();
     await listen(hung);
-    const node = new Node(`https://localhost:${hung.address().port}`, { nodes });
+    const node = new Nodes({ nodes: [`https://localhost:${hung.address().port}`] }).dial();
     node.api.History({}, () => undefined);
     const [socket] = await once(hung, "connection");
     t.after(() => socket.destroy());
