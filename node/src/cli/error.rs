@@ -83,11 +83,13 @@ pub(crate) enum OperatorError {
 }
 
 impl OperatorError {
-    /// Whether no node has responded, although one may later.
-    pub(super) fn is_unreachable(&self) -> bool {
+    /// Whether no node is available, although one may be later. A node also responds with 503 until
+    /// it has noticed that its previous backup was abandoned.
+    pub(super) fn is_temporary(&self) -> bool {
         match self {
             Self::Request(RequestError::Connect { source, .. }) => !source.is_tls_mismatch,
             Self::Request(_) | Self::Proxy { .. } | Self::NoNode { .. } => true,
+            Self::Refused { status, .. } => *status == 503,
             _ => false,
         }
     }

@@ -50,7 +50,7 @@ pub(super) struct Args {
 struct PatientClient {
     #[command(flatten)]
     client: ApiClient,
-    /// How long to retry while no node can be reached
+    /// How long to retry while no node is available
     #[arg(long, value_name = "TIME", default_value = retry::WAIT, value_parser = retry::duration)]
     wait: Duration,
 }
@@ -61,7 +61,7 @@ impl PatientClient {
         request: impl AsyncFn(&ApiClient) -> Result<T, OperatorError>,
     ) -> Result<T, OperatorError> {
         let attempt = async || request(&self.client).await;
-        retry::within(self.wait, attempt, OperatorError::is_unreachable).await
+        retry::within(self.wait, attempt, OperatorError::is_temporary).await
     }
 }
 
