@@ -139,6 +139,9 @@ async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<Exit
             // A single development node has applied the empty document at the same time.
             Err(DocumentError::Conflict(_))
                 if !preview.has_document && bundle.mode() == Mode::Development => {}
+            // A single node or a watcher has applied the same document at the same time.
+            Err(DocumentError::Conflict(_))
+                if (operator.preview(bundle).await).is_ok_and(|now| now.is_unchanged) => {}
             Err(DocumentError::Unavailable(reason)) => {
                 let advice = "the outcome is unknown; repeat the command, which is safe";
                 return Err(format!("{advice}: {reason}").into());
