@@ -24,16 +24,16 @@ type Copies = Vec<(Rc<Disk>, Image)>;
 /// How the operator puts the copies back.
 #[derive(Clone, Copy, PartialEq)]
 enum Return {
-    AsNewFiles,
-    AsMarkedVolumes,
+    NewFiles,
+    MarkedVolumes,
     /// No node can tell this from a restart.
-    AsUnmarkedVolumes,
+    UnmarkedVolumes,
 }
 
 /// No event and no session may be lost.
 pub(super) async fn move_all(run: &Run) -> Option<()> {
     let (holds, copies) = take(run).await?;
-    put_back(run, copies, Return::AsNewFiles).await;
+    put_back(run, copies, Return::NewFiles).await;
     let everything = vec![u64::MAX; run.cluster.setup.groups as usize];
     continue_books(run, &everything, None);
     start_copies(run, holds).await;
@@ -42,8 +42,8 @@ pub(super) async fn move_all(run: &Run) -> Option<()> {
 
 pub(super) async fn roll_back(run: &Run, step: &Step) -> Option<()> {
     let way = match one_in(2) {
-        true => Return::AsMarkedVolumes,
-        false => Return::AsNewFiles,
+        true => Return::MarkedVolumes,
+        false => Return::NewFiles,
     };
     let holds = go_back(run, step, way).await?;
     start_copies(run, holds).await;
@@ -52,7 +52,7 @@ pub(super) async fn roll_back(run: &Run, step: &Step) -> Option<()> {
 
 /// The cluster keeps its epochs and the document of the copies.
 pub(super) async fn revert(run: &Run, step: &Step) -> Option<()> {
-    let holds = go_back(run, step, Return::AsUnmarkedVolumes).await?;
+    let holds = go_back(run, step, Return::UnmarkedVolumes).await?;
     reached("all volumes reverted without a marker");
     for book in run.clients.books.borrow_mut().iter_mut() {
         book.keep_epoch();
@@ -117,15 +117,15 @@ async fn last_entries(run: &Run, copies: &Copies) -> Vec<u64> {
 
 async fn put_back(run: &Run, copies: Copies, way: Return) {
     note(match way {
-        Return::AsNewFiles => "the operator replaces all disks with their copies",
-        Return::AsMarkedVolumes => "the operator rolls back all volumes, and marks them",
-        Return::AsUnmarkedVolumes => "the operator rolls back all volumes, and marks none",
+        Return::NewFiles => "the operator replaces all disks with their copies",
+        Return::MarkedVolumes => "the operator rolls back all volumes, and marks them",
+        Return::UnmarkedVolumes => "the operator rolls back all volumes, and marks none",
     });
-    let keeps_inodes = way != Return::AsNewFiles;
+    let keeps_inodes = way != Return::NewFiles;
     for (disk, image) in copies {
         disk.was_put_back.set(true);
         disk.write_image(if keeps_inodes { image } else { image.copied() });
-        if way == Return::AsMarkedVolumes {
+        if way == Return::MarkedVolumes {
             run.until("recovery", async || mark(&disk).await).await;
         }
     }

@@ -559,6 +559,17 @@ impl Model {
         Ok(OpResult::Done)
     }
 
+    /// Where the replay starts for a client without a usable offset.
+    fn default_start(&self, session: &ModelSession, resume: &command::Resume) -> Position {
+        if session.subscriber.is_none() {
+            session.connect
+        } else if session.pid == resume.pid && !self.lost(session, session.start) {
+            session.start
+        } else {
+            session.cursor
+        }
+    }
+
     fn resume(
         &self,
         at: Position,
@@ -566,13 +577,7 @@ impl Model {
     ) -> Result<(SocketId, Position), ResumeRefusal> {
         let id = self.wanted(resume)?;
         let session = &self.sessions[&id];
-        let begin = if session.subscriber.is_none() {
-            session.connect
-        } else if session.pid == resume.pid && !self.lost(session, session.start) {
-            session.start
-        } else {
-            session.cursor
-        };
+        let begin = self.default_start(session, resume);
         if session.namespace != resume.namespace {
             return Err(ResumeRefusal::Unknown);
         }
