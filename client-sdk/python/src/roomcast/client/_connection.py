@@ -41,7 +41,7 @@ class Connection:
         self._ids = itertools.count(1)
         self._requests: dict[int, _Request] = {}
         self._incomplete: Received | None = None
-        self._socket = Socket(self._receive, self.end)
+        self._socket = Socket(self._receive, self.end, lambda: bool(self._requests))
 
     async def open(self, url: str, auth: Mapping[str, object]) -> None:
         await self._socket.open(url, self._transport)
