@@ -1,6 +1,7 @@
 """Retry times and outcomes, against mock servers."""
 
 import asyncio
+import contextlib
 import pickle
 from types import SimpleNamespace
 from typing import Any
@@ -12,6 +13,7 @@ from aiohttp import web
 
 from cluster import DEADLINE_S
 from roomcast import AsyncPublisher, Client, Publisher, PublishError, RoomcastError, _retry
+from roomcast._http import NotFromNode
 from roomcast._proto import backend_pb2 as protocol
 from roomcast._version import NEEDED
 from roomcast.backend._operations import Operations
@@ -111,3 +113,25 @@ async def test_an_operation_that_needs_its_call_keeps_an_unknown_outcome(
     with pytest.raises(Failed) as raised:
         await Operations(link).run(protocol.Operation(call=1, disconnect={}))
     assert raised.value.code == last
+
+
+@pytest.mark.parametrize(
+    ("error", "changes"),
+    [
+        *((RoomcastError(code, ""), False) for code in ("invalid", "forbidden", "too_large", "key_reused")),
+        (RoomcastError("overloaded", "", reason="memory_full"), False),
+        (NotFromNode("too_large", ""), False),
+        *((RoomcastError(code, ""), True) for code in ("unavailable", "overloaded", "internal")),
+        (NotFromNode("not_found", ""), True),
+    ],
+)
+def test_a_publisher_changes_its_node_only_if_another_node_can_help(
+    monkeypatch: pytest.MonkeyPatch, error: RoomcastError, changes: bool
+) -> None:
+    post = Mock(side_effect=[error, *[{"offset": "e.1.0"}] * 2])
+    monkeypatch.setattr("roomcast._pool.Pool.post", post)
+    publisher = Publisher("127.0.0.1:1,127.0.0.1:2", token="token", timeout=TIMEOUT_S)
+    with contextlib.suppress(PublishError):
+        publisher.publish("room", "n")
+    publisher.publish("room", "n")
+    assert len({call.args[0] for call in post.call_args_list}) == 1 + changes

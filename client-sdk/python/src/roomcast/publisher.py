@@ -119,6 +119,13 @@ class _Attempts:
         return _retry.publish_error(last, self._key, may_be_applied=self._uncertain_since is not None)
 
 
+def _may_depend_on_node(error: RoomcastError) -> bool:
+    """A change of the node closes the connections of all callers, so a rejected event must not cause one."""
+    if error.code == "too_large" or error.reason == _retry.MEMORY_FULL:
+        return False
+    return error.code in _retry.TEMPORARY or error.code == "internal" or isinstance(error, _http.NotFromNode)
+
+
 class _Base:
     def __init__(
         self,
@@ -186,8 +193,8 @@ class _Base:
         node, nodes = self._node, self._endpoints.nodes
         try:
             return attempts.send(pool, node, headers)
-        except RoomcastError:
-            if self._node == node:
+        except RoomcastError as error:
+            if self._node == node and _may_depend_on_node(error):
                 self._node = nodes[(nodes.index(node) + 1) % len(nodes)]
             raise
 
