@@ -6,9 +6,11 @@ The timeouts are shortened to `TIMEOUT_S`. `OUTAGE_S=40` runs one outage with th
 import asyncio
 import itertools
 import os
+import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -142,6 +144,31 @@ async def test_a_manager_sends_a_backlog_through_a_slow_link(monkeypatch: pytest
     async with http_node(respond) as node:
         worker = AsyncRoomcastManager(node, "acme", write_only=True, timeout=DEADLINE_S)
         await worker.emit("n", "x" * 200_000)
+
+
+async def test_a_manager_tries_large_chunks_again_only_after_quick_ones(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock, timeouts = Mock(), list[int]()
+    clock.monotonic.return_value = 0
+
+    def post(_: object, path: str, body: Any) -> object:
+        sizes.append(size := len(body["attachments"][0]))
+        clock.monotonic.return_value += size / bytes_per_s
+        if size / bytes_per_s > 5:
+            timeouts.append(size)
+            raise TimeoutError
+        return {"offset": "e.1.0"}
+
+    monkeypatch.setattr("roomcast.manager._outbox.time", clock)
+    monkeypatch.setattr("roomcast.manager._connection.Connection.post", post)
+    worker = AsyncRoomcastManager("127.0.0.1:1", "acme", write_only=True, timeout=DEADLINE_S)
+    sizes, bytes_per_s = list[int](), 50_000
+    await worker.emit("n", "x" * 6_000_000)
+    assert len(timeouts) == 1
+    sizes, bytes_per_s = [], 200_000
+    await worker.emit("n", "x" * 12_000_000)
+    assert max(sizes) == timeouts[0]
 
 
 async def test_the_joins_of_an_outage_time_out_together(

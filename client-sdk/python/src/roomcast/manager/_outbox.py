@@ -26,6 +26,8 @@ SLOW_CHUNK_BYTES = 16 << 10
 """A larger chunk is also halved after a timeout, because a slow link may never carry a backlog's chunks."""
 SMALL_CHUNKS_S = 60
 """The full size is tried again after this time, because the limit or the link may have changed."""
+SLOW_CHUNK_S = 1
+"""A smaller chunk that takes this long restarts that time, because the link is still slow."""
 BACKPRESSURE_BYTES = 4 << 20
 """Above this backlog, an emit waits for the cluster, unless the outbox is stalled."""
 BACKLOG_BYTES_MAX = 128 << 20
@@ -193,7 +195,7 @@ class Outbox:
     def _run(self, *, gives_up: bool = False) -> None:
         # A greenlet can be forked while it waits for the next chunk.
         while (chunk := self._in_flight or self._next_chunk()) and not self._connection.stopped:
-            self._in_flight = chunk
+            self._in_flight, started_at = chunk, time.monotonic()
             try:
                 offset = self._connection.post("/v1/publish", chunk.to_publish(self._namespace))["offset"]
             except Exception as cause:  # noqa: BLE001 - the token function can raise anything
@@ -207,6 +209,8 @@ class Outbox:
                     return
             else:
                 self._connection.succeeded()
+                if started_at + SLOW_CHUNK_S < (now := time.monotonic()) < self._small_until:
+                    self._small_until = now + SMALL_CHUNKS_S
                 self._advance(chunk, offset)
                 self._in_flight = None
                 self._report_delay()
