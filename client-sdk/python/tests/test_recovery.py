@@ -18,7 +18,7 @@ from cluster import DEADLINE_S, POLICY, Cluster, running, until
 from listener import Listener
 from manager_world import Options, World, received, serve
 from proxy import Proxy
-from roomcast import ALL, AsyncPublisher, Gap, PublishError, Refused, RoomcastError, _outage, _pool
+from roomcast import ALL, AsyncPublisher, Gap, Publisher, PublishError, Refused, RoomcastError, _outage, _pool
 from roomcast.manager import AsyncRoomcastManager
 from test_backend import serving
 from test_publisher import http_node
@@ -211,3 +211,52 @@ async def test_a_client_continues_after_a_corrected_policy(namespace: str, tmp_p
             await it.publish("room", "n", 4)
             await node.apply(POLICY)
             await client.expect(1, 2, 3, 4)
+
+
+@pytest.mark.parametrize("kind", [Publisher, AsyncPublisher])
+async def test_a_publisher_sends_only_as_much_as_its_link_has_carried(
+    monkeypatch: pytest.MonkeyPatch, kind: Any
+) -> None:
+    """The attempts of a backlog would share a slow link, and time out together."""
+    started, responses, clock = list[bytes](), threading.Semaphore(0), Mock()
+
+    def post(_: object, node: str, body: bytes, *__: object) -> object:
+        started.append(body)
+        assert responses.acquire(timeout=DEADLINE_S)
+        return {"offset": "e.1.0"}
+
+    def publish() -> asyncio.Task[object]:
+        args = "room", "n", "x" * 100_000
+        is_blocking = kind is Publisher
+        return asyncio.create_task(
+            asyncio.to_thread(publisher.publish, *args) if is_blocking else publisher.publish(*args)
+        )
+
+    async def admits(count: int) -> None:
+        """One more publish fails unsent."""
+        started.clear()
+        wait_s.return_value = DEADLINE_S
+        calls = [publish() for _ in range(count)]
+        await until(lambda: len(started) == count)
+        wait_s.return_value = 0.05
+        [excess] = await asyncio.gather(publish(), return_exceptions=True)
+        responses.release(count)
+        await asyncio.gather(*calls)
+        assert (getattr(excess, "code", None), len(started)) == ("unavailable", count)
+
+    monkeypatch.setattr(_pool.Pool, "post", post)
+    monkeypatch.setattr(_pool, "time", clock)
+    monkeypatch.setattr("roomcast.publisher._Attempts.wait_s", wait_s := Mock())
+    publisher = kind("127.0.0.1:1", token="token", timeout=DEADLINE_S)
+    clock.monotonic.return_value = 0
+    for count in (1, 1, 2):
+        await admits(count)
+    clock.monotonic.return_value = 3600
+    await admits(1)
+
+    # Each response lets a waiting publish start.
+    wait_s.return_value = DEADLINE_S
+    backlog = [publish() for _ in range(4)]
+    await until(lambda: len(publisher._pool._window._waiting) == 3)
+    responses.release(4)
+    await asyncio.gather(*backlog)

@@ -21,13 +21,17 @@ from ._results import RoomcastError
 
 CONNECTIONS_MAX = 64
 """A node runs this many requests of a limited token. Further publishes wait for a connection."""
+WINDOW_BYTES_MIN = 64 << 10
+"""A link of 128 kbit/s carries this within an attempt. Publishes of up to 1 KiB can use all connections."""
+WINDOW_S = 2
+"""Beyond that minimum, the running attempts hold what the link has recently carried in this time."""
 
 _Result = TypeVar("_Result")
 
 
 class Busy(RoomcastError):
     def __init__(self) -> None:
-        text = f"the event was not sent, because {CONNECTIONS_MAX} earlier publishes still wait for a node"
+        text = "the event was not sent, because earlier publishes still wait for a node"
         super().__init__("unavailable", text)
 
 
@@ -45,10 +49,50 @@ def owner() -> tuple[int, int]:
     return os.getpid(), threading.get_native_id() if _green_semaphore() else 0
 
 
+class _Window:
+    """Limits the bytes in flight. Otherwise, a backlog's attempts share a slow link, and all time out."""
+
+    def __init__(self) -> None:
+        self._semaphore = _green_semaphore() or threading.Semaphore
+        # Guards all the fields after it.
+        self._lock = threading.Lock()
+        # The size of each attempt, by its semaphore.
+        self._waiting: dict[Any, int] = {}
+        self._running: dict[Any, int] = {}
+        # The bytes of the successful attempts, which decay exponentially.
+        self._carried, self._updated_at = 0.0, time.monotonic()
+
+    def run(self, attempt: Callable[[], _Result], size: int, start_by: float) -> _Result:
+        turn, carried = self._semaphore(0), 0
+        try:
+            with self._lock:
+                self._waiting[turn] = size
+                self._admit(0)
+            if not turn.acquire(timeout=max(start_by - time.monotonic(), 0)):
+                raise Busy
+            result, carried = attempt(), size
+            return result
+        finally:
+            with self._lock:
+                self._waiting.pop(turn, None)
+                self._running.pop(turn, None)
+                self._admit(carried)
+
+    def _admit(self, carried: int) -> None:
+        now = time.monotonic()
+        self._carried = self._carried * math.exp((self._updated_at - now) / WINDOW_S) + carried
+        self._updated_at = now
+        while self._waiting and sum(self._running.values()) < max(self._carried, WINDOW_BYTES_MIN):
+            turn = next(iter(self._waiting))
+            self._running[turn] = self._waiting.pop(turn)
+            turn.release()
+
+
 class Pool:
     def __init__(self, endpoints: Endpoints) -> None:
         self._endpoints = endpoints
         self._slots = (_green_semaphore() or threading.Semaphore)(CONNECTIONS_MAX)
+        self._window = _Window()
         # Taking and adding are atomic, so threads need no lock.
         self._idle: deque[tuple[str, float, http.client.HTTPConnection]] = deque()
         # Guards all the fields after it.
@@ -56,19 +100,21 @@ class Pool:
         self._jobs: deque[Callable[[], None]] = deque()
         self._threads = 0
 
-    def run(self, attempt: Callable[[], _Result], wait_s: float) -> _Result:
-        """Runs an attempt in this thread, or raises `Busy` if it cannot start in time."""
+    def run(self, attempt: Callable[[], _Result], size: int, wait_s: float) -> _Result:
+        """Runs an attempt of `size` bytes in this thread, or raises `Busy` if it cannot start in time."""
+        start_by = time.monotonic() + wait_s
         if not self._slots.acquire(timeout=wait_s):
             raise Busy
         try:
-            return attempt()
+            return self._window.run(attempt, size, start_by)
         finally:
             self._slots.release()
 
-    async def run_in_thread(self, attempt: Callable[[], _Result], wait_s: float) -> _Result:
+    async def run_in_thread(self, attempt: Callable[[], _Result], size: int, wait_s: float) -> _Result:
         """Like `run`. An executor would reject all attempts after the main thread has returned."""
         job: Future[_Result] = Future()
         result = asyncio.wrap_future(job)
+        attempt = partial(self._window.run, attempt, size, time.monotonic() + wait_s)
         self._submit(partial(_complete, job, attempt))
         try:
             await asyncio.wait([result], timeout=wait_s)

@@ -34,6 +34,7 @@ class _Attempts:
         """The node of the last attempt."""
         self.delay = 0.0
         """The pause before the next attempt."""
+        self.size = len(body)
         self._body = body
         self._key = key
         self._version = endpoints.version
@@ -209,7 +210,7 @@ class Publisher(_Base):
         attempts = self._attempts(rooms, event, args, exclude, key)
         while True:
             with attempts.judged():
-                return self._pool.run(self._next(attempts), attempts.wait_s())
+                return self._pool.run(self._next(attempts), attempts.size, attempts.wait_s())
             time.sleep(attempts.delay)
 
     def close(self) -> None:
@@ -233,7 +234,7 @@ class AsyncPublisher(_Base):
         attempts = self._attempts(rooms, event, args, exclude, key)
         while True:
             with attempts.judged():
-                return await self._pool.run_in_thread(self._next(attempts), attempts.wait_s())
+                return await self._pool.run_in_thread(self._next(attempts), attempts.size, attempts.wait_s())
             await asyncio.sleep(attempts.delay)
 
     async def close(self) -> None:
