@@ -105,18 +105,20 @@ async def test_a_thawed_worker_does_not_fail_for_an_old_outage(
 ) -> None:
     """The pause before the retry stands for the freeze."""
     token = Mock(side_effect=["outdated", cluster.api_token, cluster.api_token])
-    frozen, thawed = threading.Event(), threading.Event()
+    paused, thawed = threading.Event(), threading.Event()
 
     def sleep(_: float) -> None:
-        frozen.set()
+        paused.set()
         thawed.wait(DEADLINE_S)
 
-    clock = Mock(sleep=sleep, monotonic=lambda: time.monotonic() + 3600 * frozen.is_set())
+    # Only the test moves this clock, because the outbox can pause before the first emit waits for it.
+    clock = Mock(sleep=sleep, monotonic=Mock(return_value=time.monotonic()))
     monkeypatch.setattr("roomcast.manager._connection.time", clock)
     worker = AsyncRoomcastManager(cluster.apis[0], options["channel"], write_only=True, token=token)
     with pytest.raises(RoomcastError, match="unauthenticated"):
         await worker.emit("n", 1)
-    await until(frozen.is_set)
+    await until(paused.is_set)
+    clock.monotonic.return_value += 3600
     emit = asyncio.create_task(worker.emit("n", 2))
     await asyncio.sleep(0)
     thawed.set()
