@@ -62,7 +62,7 @@ fn send(socket: &Socket, publish: Publish, ack: Option<Ack>, pending: PendingRoo
         .filter(|_| !is_planted("idempotency-key-ignored"));
     // Only this acknowledgement offers `after_keys`. A backend that handles `publish` ignores it.
     let offers_order = key.is_some() && socket.local.meta.is_some();
-    let broadcast = socket.publish(publish.target).key(key).by_client();
+    let broadcast = socket.while_connected(publish.target).key(key).by_client();
     match broadcast.emit_as(publish.class, publish.event, publish.attachments) {
         Ok(Some(logged)) => {
             let logged = logged.after_keys(publish.after_keys);

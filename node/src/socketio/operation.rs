@@ -8,19 +8,19 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 pub use roomcast_cluster::OperationError;
 pub(crate) use roomcast_cluster::{Completed, OperationResult};
-use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave};
+use roomcast_cluster::{Completion, DecidedBy, Group, LocalSocket, SilentLeave, socket_ref};
 use roomcast_engine::CloseReason;
 use roomcast_platform::limiter::User;
 use roomcast_platform::outages::{Activity, Affects, Outages};
 use roomcast_platform::traces;
 use roomcast_proto::command::op::Kind;
-use roomcast_proto::command::{self, ReplayRequest};
+use roomcast_proto::command::{self, FormerSocket, Publish, ReplayRequest};
 use roomcast_proto::offset::Offset;
 use tokio::sync::oneshot;
 
 use super::refusal::{Code, MEMORY_FULL, MEMORY_FULL_MESSAGE, Refusal};
 use super::socket::ack::Ack;
-use super::socket::event_context;
+use super::socket::{Socket, event_context};
 
 /// Like [`OperationResult`], with the error that a client or a backend gets.
 type ReportedResult = Result<Completed, Refusal>;
@@ -40,6 +40,8 @@ pub struct Operation {
     silent: Option<SilentLeave>,
     /// The namespace of a publish.
     publishes_to: Option<Arc<str>>,
+    /// The socket whose connection a publish may outlast.
+    emitter: Option<Box<Socket>>,
 }
 
 /// When an acknowledgement is sent, relative to the socket's events.
@@ -60,6 +62,7 @@ impl Operation {
             is_ordered: false,
             silent: None,
             publishes_to: None,
+            emitter: None,
         }
     }
 
@@ -71,6 +74,7 @@ impl Operation {
             is_ordered: false,
             silent: None,
             publishes_to: None,
+            emitter: None,
         }
     }
 
@@ -81,6 +85,25 @@ impl Operation {
             publishes_to,
             ..self
         }
+    }
+
+    /// Makes the server repeat a publish that the log rejects because this socket's connection has
+    /// ended. The application has done its work, so the rooms must hear of it without the sender.
+    pub(super) fn outlasting(self, emitter: Option<Box<Socket>>) -> Self {
+        Self { emitter, ..self }
+    }
+
+    /// Returns a publish that keeps an ended socket's scope of keys, and fails after a revocation.
+    fn after_end_of(socket: &Socket, mut publish: Publish) -> Self {
+        let (identity, token) = (socket.identity(), socket.connection.session_token.as_ref());
+        publish.socket = None;
+        publish.former = Some(FormerSocket {
+            id: socket_ref(&socket.local).id,
+            identity: identity.map(str::to_owned),
+            token: token.map(|token| token.revocation_key(identity)),
+        });
+        Self::new(Arc::clone(&socket.group), None, Kind::Publish(publish))
+            .publishing_to(Arc::clone(&socket.local.namespace))
     }
 
     /// Suppresses the notice of a leave until the operation has completed.
@@ -239,6 +262,10 @@ impl Operation {
             .map(|namespace| (Arc::clone(self.group.outages()), namespace));
         let traced = Traced::begin(&kind);
         let resumes = matches!(&kind, Kind::Join(join) if join.replay.is_some() && !join.by_server);
+        let repetition = match (self.emitter, &kind) {
+            (Some(emitter), Kind::Publish(publish)) => Some(Box::new((emitter, publish.clone()))),
+            _ => None,
+        };
         let call = Completion::Call(Box::new(move |result, by| {
             drop(charge);
             drop(silent);
@@ -255,7 +282,11 @@ impl Operation {
             if let Some((outages, namespace)) = &publish {
                 report_publish(outages, namespace, result.err(), by, socket.as_deref());
             }
-            then(result, by);
+            match repetition.filter(|it| result == Err(OperationError::Gone) && !it.0.was_kicked())
+            {
+                Some(it) => Self::after_end_of(&it.0, it.1).issue(then),
+                None => then(result, by),
+            }
             if let (Some(traced), Ok(done)) = (traced, result) {
                 traced.end(done.offset, done.is_duplicate, socket.as_deref());
             }

@@ -222,6 +222,24 @@ async fn a_broadcast_with_ack_lists_the_sockets_that_did_not_respond() {
 }
 
 #[tokio::test]
+async fn a_broadcast_outlasts_its_connection_unless_the_server_has_ended_it() {
+    let mut three = Three::start().await;
+    let [ann, ben, _] = three.sockets.clone();
+    three.people[0].client.cut().await;
+    three.people[0].connected().await;
+    ann.to("r").emit("n", 1).forget();
+    let second = ann.within("r").key("k".to_owned()).emit("n", 2).await;
+    let back = three.handed.recv().await.expect("it is back");
+    let retry = back.within("r").key("k".to_owned()).emit("n", 2).await;
+    assert_eq!(retry, Ok(second.expect("it is written")));
+    assert_eq!(three.numbers().await, [vec![2], vec![1, 2], vec![1, 2]]);
+
+    ben.disconnect(false);
+    assert_eq!(ben.to("r").emit("n", 3).await, Err(OperationError::Gone));
+    three.node.end().await;
+}
+
+#[tokio::test]
 async fn a_socket_exposes_its_identity_data_and_rooms() {
     let (namespace, mut handed) = handing();
     let node = Node::serve(namespace).await;

@@ -6,8 +6,7 @@ use roomcast_proto::api;
 use super::message::{Emit, EventError, EventResponse, SocketOperation};
 use crate::api::messages;
 use crate::socketio::{
-    Broadcast, EventClass, Operation, OperationError, Refusal, Socket, Target, UnloggedClass,
-    error_ack, replay_request,
+    EventClass, Operation, Refusal, Socket, Target, UnloggedClass, error_ack, replay_request,
 };
 
 /// Runs the operations and waits until they are applied. Returns the acknowledgement as a JSON
@@ -33,7 +32,6 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
     let mut end = None;
     let mut validity = Ok(());
     for act in operations {
-        let mut repetition = None;
         let operation = match act {
             SocketOperation::Leave(rooms) => Ok(Some(socket.leave(rooms))),
             SocketOperation::Disconnect(close) => {
@@ -47,34 +45,19 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
             SocketOperation::SetData(data) => Ok(Some(socket.set_data(data))),
             // The log would reject a logged event, but a volatile one bypasses it.
             SocketOperation::Emit(_) if is_expelled => continue,
-            SocketOperation::Emit(emit) => prepare(socket, emit).and_then(|emit| {
-                repetition = Some(emit.clone());
-                emit.start()
-            }),
+            SocketOperation::Emit(emit) => start_emit(socket, emit),
             SocketOperation::Acknowledge(text) => messages::resume_offset("acknowledge", &text)
                 .map(|offset| Some(socket.acknowledge_through(offset))),
             SocketOperation::Nothing => continue,
         };
         match operation {
-            Ok(operation) => {
-                issued.extend(operation.map(|it| (it.start_checking_memory(), repetition)))
-            }
+            Ok(operation) => issued.extend(operation.map(Operation::start_checking_memory)),
             Err(refusal) => validity = Err(refusal),
         }
     }
     let mut outcome = Ok(());
-    for (operation, repetition) in issued {
-        let mut done = operation.await;
-        // The application has done its work, so the rooms must hear of it even without the sender.
-        if matches!(done, Ok(Err(OperationError::Gone)))
-            && let Some(mut emit) = repetition
-            && !socket.is_expelled().await
-        {
-            emit.broadcast = emit.broadcast.after_end_of(socket);
-            if let Some(operation) = emit.start()? {
-                done = operation.start_checking_memory().await;
-            }
-        }
+    for operation in issued {
+        let done = operation.await;
         let done = done.and_then(|result| result.map_err(|error| socket.io().refusal(error)));
         outcome = outcome.and(done.map(drop));
     }
@@ -84,22 +67,8 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
     outcome.and(validity)
 }
 
-#[derive(Clone)]
-struct PreparedEmit {
-    broadcast: Broadcast,
-    class: EventClass,
-    event: Bytes,
-    attachments: Vec<Bytes>,
-}
-
-impl PreparedEmit {
-    /// Returns `None` for an unlogged event, which has then been sent.
-    fn start(self) -> Result<Option<Operation>, Refusal> {
-        Ok((self.broadcast).emit_as(self.class, self.event, self.attachments)?)
-    }
-}
-
-fn prepare(socket: &Socket, emit: Emit) -> Result<PreparedEmit, Refusal> {
+/// Returns `None` for a volatile event, which has then been sent.
+fn start_emit(socket: &Socket, emit: Emit) -> Result<Option<Operation>, Refusal> {
     let target = match (emit.all, emit.rooms, emit.except) {
         (false, None, None) => Target::to(socket.id()),
         (all, rooms, except) => Target {
@@ -121,10 +90,6 @@ fn prepare(socket: &Socket, emit: Emit) -> Result<PreparedEmit, Refusal> {
         true => EventClass::Unlogged(UnloggedClass::Volatile),
         false => EventClass::Logged,
     };
-    Ok(PreparedEmit {
-        broadcast: socket.publish(target).key(emit.key),
-        class,
-        event: event.json,
-        attachments: event.attachments,
-    })
+    let broadcast = socket.publish(target).key(emit.key);
+    Ok(broadcast.emit_as(class, event.json, event.attachments)?)
 }

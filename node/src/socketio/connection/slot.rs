@@ -478,13 +478,17 @@ impl Socket {
 
     /// Whether the server has disconnected this socket on purpose.
     pub(crate) async fn is_expelled(&self) -> bool {
+        self.was_kicked() || self.was_revoked().await
+    }
+
+    pub(crate) fn was_kicked(&self) -> bool {
         let was_kicked = |slot: Arc<Slot>| {
             matches!(
                 slot.inner.lock().ended,
                 Some(Disconnection::ByServer { reason: KICKED })
             )
         };
-        self.slot.upgrade().is_some_and(was_kicked) || self.was_revoked().await
+        self.slot.upgrade().is_some_and(was_kicked)
     }
 
     /// Returns copies of the next queued packets, up to the first one that the slot handles itself.

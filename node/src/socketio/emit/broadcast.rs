@@ -8,9 +8,7 @@ use bytes::Bytes;
 use roomcast_cluster::CollectedAcks;
 use roomcast_cluster::{PACKET_REQUEST, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
-use roomcast_proto::command::{
-    DisconnectSockets, FormerSocket, Publish, Selector, SocketsJoin, SocketsLeave,
-};
+use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
 use roomcast_proto::socketio::args;
 use roomcast_state::Source;
 use roomcast_types::ids::Position;
@@ -58,8 +56,8 @@ pub struct Broadcast {
     key: Option<String>,
     timeout: Duration,
     source: Source,
-    /// The ended socket for which the server emits.
-    former: Option<Box<FormerSocket>>,
+    /// The socket of the handler that emits, if the event does not depend on its connection.
+    emitter: Option<Box<Socket>>,
 }
 
 impl Broadcast {
@@ -70,20 +68,14 @@ impl Broadcast {
             key: None,
             timeout: limits::ANSWER_DEADLINE,
             source: Source::SERVER,
-            former: None,
+            emitter: None,
         }
     }
 
-    /// Lets the event be written although the socket that it belongs to has ended.
-    pub(crate) fn after_end_of(mut self, socket: &Socket) -> Self {
-        let (identity, token) = (socket.identity(), socket.connection.session_token.as_ref());
-        self.former = Some(Box::new(FormerSocket {
-            id: socket_ref(&socket.local).id,
-            identity: identity.map(str::to_owned),
-            token: token.map(|token| token.revocation_key(identity)),
-        }));
-        self.origin.socket = None;
-        self
+    /// Lets a logged event be written although the connection of this socket has ended.
+    pub(crate) fn outlasting(self, socket: &Socket) -> Self {
+        let emitter = Some(Box::new(socket.clone()));
+        Self { emitter, ..self }
     }
 
     /// Marks the event as written by the socket's client, not by the application.
@@ -298,9 +290,11 @@ impl Broadcast {
             after_keys: Vec::new(),
             deletes: None,
             age_ms: 0,
-            former: self.former.map(|former| *former),
+            former: None,
         };
-        Operation::new(group, socket, Kind::Publish(publish)).publishing_to(namespace)
+        Operation::new(group, socket, Kind::Publish(publish))
+            .publishing_to(namespace)
+            .outlasting(self.emitter.filter(|_| request.is_none()))
     }
 
     /// Makes the selected sockets join rooms. When the operation completes, it is committed and

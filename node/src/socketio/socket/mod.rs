@@ -47,8 +47,9 @@ use crate::auth::jwt::Claims;
 
 /// One client's connection to one namespace.
 ///
-/// It is cheap to clone. After the socket has ended, its operations fail with
-/// [`OperationError::Gone`].
+/// It is cheap to clone. After its connection has ended, its operations fail with
+/// [`OperationError::Gone`]. A broadcast, such as `socket.to(room).emit(..)`, still succeeds,
+/// unless the server has disconnected the socket or its token is revoked.
 ///
 /// ```no_run
 /// # async fn example(socket: roomcast::Socket) -> Result<(), roomcast::OperationError> {
@@ -317,7 +318,10 @@ impl Socket {
 
     /// Leaves rooms. A client that has asked for metadata is notified.
     pub fn leave(&self, rooms: impl Rooms) -> Operation {
-        self.leave_because(rooms.into_names(), Cause::Server)
+        let mut rooms = rooms.into_names();
+        // No socket is in such a room, and its name must not reach the log.
+        rooms.retain(|room| self.io().check_room_names([room]).is_ok());
+        self.leave_because(rooms, Cause::Server)
     }
 
     /// Records that the client has processed all events up to `offset`.
@@ -357,12 +361,17 @@ impl Socket {
 
     /// Selects the sockets that match a [`Target`], including this socket if it matches.
     pub fn publish(&self, target: Target) -> Broadcast {
+        self.while_connected(target).outlasting(self)
+    }
+
+    /// Like [`Self::publish`], but the event is rejected if this connection has ended.
+    pub(crate) fn while_connected(&self, target: Target) -> Broadcast {
         Broadcast::new(self.origin(), target)
     }
 
     /// Selects only this socket.
     pub fn own(&self) -> Broadcast {
-        self.within(self.id())
+        self.while_connected(Target::to(self.id()))
     }
 
     /// Selects only this socket for a volatile event. See [`Broadcast::volatile`].
@@ -437,7 +446,7 @@ impl Socket {
     /// Waits, with a timeout, until [`Self::has_fanned_out`] holds.
     pub(crate) async fn wait_for_fanout(&self, offset: Offset) {
         let passed = async {
-            if let Ok(Some(position)) = self.group.history.position_of(offset).await {
+            if let Ok(Some(position)) = self.group.position_of(offset).await {
                 self.group.wait_for_fanout(position).await;
             }
         };
