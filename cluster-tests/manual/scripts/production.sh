@@ -109,6 +109,19 @@ grep 'with sudo' rejected
 fails roomcast drain 2> rejected
 grep 'flag --api is missing' rejected
 
+### handshakes
+# HAProxy accepts connections at the rate for this machine's cores. It closes these at once, because they speak no TLS.
+python3 - "$(ssh 10.0.0.5 nproc)" <<'END'
+import socket, sys, time
+
+rate, started = 100 * int(sys.argv[1]), time.monotonic()
+for _ in range(4 * rate):
+    with socket.create_connection(("10.0.0.5", 443), 30) as connection:
+        connection.shutdown(socket.SHUT_WR)
+        connection.recv(1)
+assert time.monotonic() - started > 2, "HAProxy does not limit its handshakes"
+END
+
 ### gateway
 eventually is_ready 14
 roomcast status --api 10.0.0.14:4000 > status

@@ -66,6 +66,8 @@ impl Guide {
         let file = self.read("haproxy.cfg")?;
         let head = before(&file, "  server node1 ")?;
         let mut text = replace(head, "  user haproxy\n  group haproxy\n", "")?;
+        let cores = std::thread::available_parallelism()?;
+        text = replace(&text, "CORES 1", format!("CORES {cores}"))?;
         let shown = before(after(head, "  bind ")?, " ")?;
         text = replace(&text, &format!("bind {shown}"), format!("bind {front}"))?;
         text = replace(&text, "public.pem", public_pem.display())?;
