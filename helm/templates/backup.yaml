@@ -36,7 +36,7 @@ spec:
 {{- if not .Values.api.expose }}
 {{- fail "backup.enabled: needs api.expose, so that the backup's pod can reach the nodes" }}
 {{- end }}
-{{- $isDaily := regexMatch `^(@(daily|midnight|hourly|every .*)|\S+ +\S+( +[*?]){3})$` $backup.schedule }}
+{{- $isDaily := regexMatch `^(@(daily|midnight|hourly|every (([01]?\d|2[0-4])h)?(\d{1,3}m)?(\d+s)?)|\S+ +\S+( +[*?]){3})$` $backup.schedule }}
 {{- if and (not $isDaily) (eq $backup.maxAge "26h") }}
 {{- fail "backup.maxAge: the default of 26h needs a backup on every day; set it to a little more than the longest interval of backup.schedule" }}
 {{- end }}

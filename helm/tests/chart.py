@@ -98,6 +98,8 @@ REFUSED = [
     (["backup.maxAge=0s"], "maxAge"),
     (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true", "backup.schedule=@weekly"],
      "backup.maxAge"),
+    (["backup.enabled=true", "backup.volume.size=1Gi", "api.expose=true", "backup.schedule=@every 72h"],
+     "backup.maxAge"),
     (["persistence.name=api-tls", "tls.apiSecret=s"], "another volume"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.disabled={Typo}"], "`Typo`"),
     (["api.expose=true", "metrics.alerts.enabled=true", "metrics.alerts.overrides.Typo.for=1m"], "`Typo`"),

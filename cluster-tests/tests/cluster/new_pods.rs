@@ -94,7 +94,7 @@ async fn each_command_outlasts_refused_connections_and_a_proxy_without_a_node() 
 async fn a_check_that_reaches_no_member_passes_only_if_no_cluster_serves() {
     let cluster = Cluster::start(&ClusterSpec::new(1)).await.unwrap();
     let check = |more: &str| spawn(&format!("{CHECK} --seeds 127.0.0.1:1 {more}"));
-    let given = |service| check(&format!("--wait 20s --if-serving {service}"));
+    let given = |service| check(&format!("--wait 1s --if-serving {service}"));
     let (failed, passed) = ("was not checked", "no cluster serves");
     for (child, code, expected) in [
         (check("--wait 1s"), 1, failed),
@@ -125,6 +125,7 @@ async fn a_restore_job_succeeds_only_if_its_directory_has_the_backup() {
     let (late, serving) = (ports.addr(1), cluster.addrs[0].client);
     tokio::spawn(proxy(late, [NO_UPSTREAM; 2].into_iter(), serving));
     assert_ends(job(&new, &file, late), 1, "a cluster is running").await;
+    assert_ends(job(&new, &file, mesh("").await), 1, "cannot tell").await;
     assert!(!new.exists());
 
     let idle = mesh(NO_UPSTREAM).await;

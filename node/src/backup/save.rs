@@ -2,7 +2,8 @@
 //!
 //! Backups often go to network and FUSE file systems. This module therefore needs only to create a
 //! file, to write it in order, and to read it after it is closed. It uses renames, syncs and locks
-//! where they exist. It locks no backup, because SMB would then reject the read.
+//! where they exist. It locks no backup, because SMB would then reject the read. Without renames, a
+//! kill during the final copy leaves a truncated backup, which no restore accepts.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};

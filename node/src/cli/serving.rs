@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use super::known_cluster::PROBE_TIMEOUT;
 use crate::client_port::READY_TEXT;
 
-/// How long a new pod asks before it concludes that no cluster serves. Each restore and each first
-/// install of the chart waits this long, so it covers only the usual delay of a network policy.
+/// How long a new pod asks before it concludes that no cluster serves. Each restore waits this
+/// long, so it covers only the usual delay of a network policy.
 const OBSERVED_FOR: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(500);
 

@@ -44,22 +44,18 @@ pub(super) async fn check(
     }
     let limit = node_limit(config.memory_limit, process::memory_max_bytes());
     let measure = async || measure_state(&addresses, tls).await.map_err(Unmeasured);
-    let idle = async {
-        let service = service?;
-        (serving::observe(service).await == Serving::No).then_some(service)
-    };
-    tokio::select! {
-        running = retry::within(wait, measure, |_| true) => {
-            let running = running.map_err(|reason| format!(
-                "the memory limit was not checked, because {reason}\ncheck the secret, and that \
-                 this machine or pod may reach the peer ports. To repair a cluster that is down, \
-                 omit --cluster, or set configCheck.scope=none in the Helm chart"
-            ))?;
-            Ok(judge(config.role, limit, &running).map_err(Unusable)?)
-        }
-        Some(service) = idle => Ok(format!(
+    match (retry::within(wait, measure, |_| true).await, service) {
+        (Ok(running), _) => Ok(judge(config.role, limit, &running).map_err(Unusable)?),
+        // A network policy can reject both ports at first, so this counts only after the wait.
+        (Err(_), Some(service)) if serving::probe(service).await == Serving::No => Ok(format!(
             "no cluster serves at {service}, so there is no state to compare the memory limit with"
         )),
+        (Err(reason), _) => Err(format!(
+            "the memory limit was not checked, because {reason}\ncheck the secret, and that this \
+             machine or pod may reach the peer ports. To repair a cluster that is down, omit \
+             --cluster, or set configCheck.scope=none in the Helm chart"
+        )
+        .into()),
     }
 }
 

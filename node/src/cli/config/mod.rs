@@ -58,7 +58,7 @@ struct CheckArgs {
     )]
     cluster: bool,
     /// With --cluster: pass without that report if this client port refuses connections or responds
-    /// with 503 for 10 seconds, as before a first install or a repair
+    /// with 503 after the wait, as before a first install or a repair
     #[arg(
         long,
         value_name = "HOST:PORT",

@@ -53,7 +53,8 @@ pub(super) struct Args {
     )]
     wait_unless_serving: Option<String>,
     /// For a job that can be repeated: succeed if the data directory was already restored from
-    /// this backup, and fail if a ready node responds at this client port within 10 seconds
+    /// this backup, and fail unless this client port refuses connections or responds with 503 for
+    /// 10 seconds
     #[arg(
         id = UNLESS_SERVING,
         long = UNLESS_SERVING,

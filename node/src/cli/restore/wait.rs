@@ -47,14 +47,18 @@ pub(super) fn for_data(dir: &Path, service: &str) -> Result<String, Failure> {
     })
 }
 
-/// Fails if a cluster serves at `service`, because a restore would create a second one.
+/// Fails if a cluster may serve at `service`, because a restore would create a second one.
 pub(super) fn require_no_cluster(service: &str) -> Result<(), Failure> {
     match until_signal(async { Ok(serving::observe(service).await) })? {
         Serving::Yes => {
             Err(format!("a cluster is running at {service}; nothing was restored").into())
         }
-        // Some proxies close or hold a connection that they cannot forward.
-        Serving::No | Serving::Unknown => Ok(()),
+        Serving::Unknown => Err(format!(
+            "cannot tell whether a cluster is running at {service}; nothing was restored\n\
+             let this pod reach that port, or run `roomcast restore --from -` in the waiting pod"
+        )
+        .into()),
+        Serving::No => Ok(()),
     }
 }
 
