@@ -12,7 +12,7 @@ use crate::cluster::{CLIENTS, DISK_RESERVE_BYTES, Node};
 use crate::plan::{Action, Fault, Moment, Step};
 use crate::run::Run;
 use crate::world::disk::Trap;
-use crate::world::network::{self, Partition};
+use crate::world::network::{self, NarrowLink, Partition};
 use crate::world::process::End;
 use crate::world::{self, clock, fired, note, one_in, pick, random, random_ms};
 use crate::{checks, moments};
@@ -176,10 +176,19 @@ async fn break_link(run: &Run, node: &Rc<Node>, time: Duration) {
     if one_in(2) {
         directions.push((to.host.get(), from.host.get()));
     }
-    note(format!("the link loses these directions: {directions:?}"));
+    let is_narrow = one_in(3);
+    let lost = if is_narrow { "large" } else { "all" };
+    note(format!(
+        "the link loses {lost} packets in these directions: {directions:?}"
+    ));
     let is_checked = checks::links::applies(run, node, time).await;
-    let watch = OptionFuture::from(is_checked.then(|| checks::links::watch(run, [from, to])));
-    tokio::join!(block(directions, time), watch);
+    let watch = is_checked.then(|| checks::links::watch(run, [from, to], is_narrow));
+    let broken = async {
+        let _narrow = is_narrow.then(|| NarrowLink::new(directions.clone()));
+        let _partition = (!is_narrow).then(|| Partition::new(directions));
+        sleep(time).await;
+    };
+    tokio::join!(broken, OptionFuture::from(watch));
 }
 
 /// The batches of these nodes then reach the leader just before or after their detach.

@@ -36,6 +36,7 @@ pub(crate) const BUGS: &[&str] = &[
     "removal-not-replayed",
     "served-without-snapshot",
     "broken-link-without-detour",
+    "link-check-is-small",
     // Faults of the document.
     "apply-does-not-wait",
     "apply-ignores-version",

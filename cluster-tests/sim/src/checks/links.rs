@@ -31,20 +31,27 @@ fn blames_node(problems: &[String]) -> bool {
 
 /// Watches a link that has just broken. Demands nothing if any other step overlaps
 /// with it, or if the cluster has no third member.
-pub(crate) async fn watch(run: &Run, ends: [&Rc<Node>; 2]) -> Option<()> {
+pub(crate) async fn watch(run: &Run, ends: [&Rc<Node>; 2], is_narrow: bool) -> Option<()> {
     let is_alone = majority::is_alone_since_now(run);
     let (nodes, members) = (run.cluster.nodes(), run.cluster.members());
     let has_third_member = members.len() > ends.iter().filter(|it| it.is_member()).count();
     (has_third_member && is_alone() && nodes.iter().all(|it| it.is_settled.get())).then_some(())?;
     sleep(FAILOVER_BOUND).await;
-    // Two gateways may have no connection to each other.
-    let is_used = ends.iter().any(|it| it.is_member());
-    let checks = try_join_all(nodes.iter().map(|node| async move {
-        let served = timeout(PUBLISH_BOUND, serves(run, node, is_used)).await;
-        let served = served.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        served.map_err(|error| format!("{} fails: {error}", node.name))
-    }));
-    let served = checks.await;
+    // Two gateways may have no connection to each other, and a narrow link no large packet.
+    let is_used = ends.iter().any(|it| it.is_member()) && !is_narrow;
+    let check = || {
+        try_join_all(nodes.iter().map(|node| async move {
+            let served = timeout(PUBLISH_BOUND, serves(run, node, is_used)).await;
+            let served = served.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            served.map_err(|error| format!("{} fails: {error}", node.name))
+        }))
+    };
+    let mut served = check().await;
+    if is_narrow && served.is_err() {
+        // The link has had no effect until its first large packet, which may have been just now.
+        sleep(FAILOVER_BOUND).await;
+        served = check().await;
+    }
     is_alone().then_some(())?;
     match served {
         Ok(_) => reached("all nodes served despite a broken link"),

@@ -22,11 +22,16 @@ use super::{bandwidth, fail, heap, one_in, plan, process, random, trace};
 /// One direction of a connection, as its source and its destination.
 pub(super) type Direction = (SocketAddr, SocketAddr);
 
+/// What a tunnel carries whose MTU is below that of the hosts.
+const SMALL_PACKET_BYTES: usize = 1_400;
+
 #[derive(Default)]
 struct Network {
     hosts: BTreeSet<IpAddr>,
     /// The number of faults that block each direction between two hosts.
     blocked: BTreeMap<(IpAddr, IpAddr), u32>,
+    /// Like `blocked`, for the faults that lose only packets above [`SMALL_PACKET_BYTES`].
+    narrowed: BTreeMap<(IpAddr, IpAddr), u32>,
     waiting_for_repair: Vec<Waker>,
     windows: BTreeMap<Direction, Window>,
 }
@@ -34,6 +39,8 @@ struct Network {
 #[derive(Default)]
 struct Window {
     unread_bytes: usize,
+    /// Whether a narrow link has lost a packet. TCP delivers nothing after it until the repair.
+    is_stuck: bool,
     writer: Option<Waker>,
 }
 
@@ -84,6 +91,35 @@ impl Drop for Partition {
         NETWORK.with_borrow_mut(|network| {
             for direction in &self.0 {
                 *network.blocked.entry(*direction).or_default() -= 1;
+            }
+            network.waiting_for_repair.drain(..).for_each(Waker::wake);
+        });
+    }
+}
+
+/// Like [`Partition`], but a connection works until it sends a large packet.
+pub(crate) struct NarrowLink(Vec<(IpAddr, IpAddr)>);
+
+impl NarrowLink {
+    pub(crate) fn new(directions: Vec<(IpAddr, IpAddr)>) -> Self {
+        NETWORK.with_borrow_mut(|network| {
+            for direction in &directions {
+                *network.narrowed.entry(*direction).or_default() += 1;
+            }
+        });
+        Self(directions)
+    }
+}
+
+impl Drop for NarrowLink {
+    fn drop(&mut self) {
+        NETWORK.with_borrow_mut(|network| {
+            for direction in &self.0 {
+                *network.narrowed.entry(*direction).or_default() -= 1;
+            }
+            network.narrowed.retain(|_, faults| *faults > 0);
+            for ((from, to), window) in &mut network.windows {
+                window.is_stuck &= network.narrowed.contains_key(&(from.ip(), to.ip()));
             }
             network.waiting_for_repair.drain(..).for_each(Waker::wake);
         });
@@ -166,6 +202,19 @@ impl Stream {
         }))
     }
 
+    /// Waits while the network holds back the data from the other end.
+    fn poll_incoming(&self, cx: &Context<'_>) -> Poll<()> {
+        ready!(poll_open(cx, self.remote.ip(), self.local.ip()));
+        NETWORK.with_borrow_mut(|network| {
+            let window = network.windows.get(&(self.remote, self.local));
+            if window.is_none_or(|it| !it.is_stuck) {
+                return Poll::Ready(());
+            }
+            network.waiting_for_repair.push(cx.waker().clone());
+            Poll::Pending
+        })
+    }
+
     /// Returns bytes to the window of the other end.
     fn release(&self, bytes: usize) {
         NETWORK.with_borrow_mut(|network| {
@@ -192,6 +241,8 @@ impl Stream {
                 return Poll::Pending;
             }
             window.unread_bytes += wanted.min(space);
+            let hosts = (self.local.ip(), self.remote.ip());
+            window.is_stuck |= wanted > SMALL_PACKET_BYTES && network.narrowed.contains_key(&hosts);
             Poll::Ready(wanted.min(space))
         })
     }
@@ -207,7 +258,7 @@ impl Drop for Stream {
 
 impl Connection for Stream {
     fn poll_peek(&mut self, cx: &mut Context<'_>, to: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
-        ready!(poll_open(cx, self.remote.ip(), self.local.ip()));
+        ready!(self.poll_incoming(cx));
         self.inner.poll_peek(cx, to)
     }
 
@@ -222,7 +273,7 @@ impl AsyncRead for Stream {
         cx: &mut Context<'_>,
         to: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(poll_open(cx, self.remote.ip(), self.local.ip()));
+        ready!(self.poll_incoming(cx));
         let before = to.filled().len();
         let share = ready!(bandwidth::poll_share(cx, (self.remote, self.local)));
         if share < to.remaining() {

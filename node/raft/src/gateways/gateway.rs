@@ -171,6 +171,7 @@ async fn learn_others(node: NodeId, peers: &Peers, advertised: &[String]) {
     let request = pb::ContactRequest {
         header: Some(peers.header(node)),
         addresses: advertised.to_vec(),
+        ..pb::ContactRequest::default()
     };
     if let Ok(Ok(response)) = timeout(QUERY_TIMEOUT, client.contact(request)).await {
         for (node, address) in response.into_inner().addresses {

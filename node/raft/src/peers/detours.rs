@@ -32,6 +32,9 @@ const DIRECT_MARGIN: Duration = Duration::from_millis(250);
 /// A link must pass this many checks in a row to end a detour. Each break pauses the link's traffic
 /// for seconds, so a link that keeps breaking should stay unused.
 const CHECKS_TO_RETURN: u32 = 5;
+/// A link with a wrong MTU loses only full packets, so each call exceeds a jumbo frame in both
+/// directions. It still fits TCP's initial window, and so takes no further round trip.
+const PADDING_BYTES: usize = 10_000;
 
 /// Checks the suspected routes, and those with a detour. Never returns.
 pub(super) async fn run(peers: &Peers, members: &impl Fn() -> Vec<(NodeId, String)>) {
@@ -63,7 +66,7 @@ async fn watch(peers: &Peers, node: NodeId, members: &impl Fn() -> Vec<(NodeId, 
             passed = 0;
             let address = peers.address(node);
             // A node that has moved in the meantime may respond at its new address.
-            if let Ok(detour) = search(peers, node, members()).await
+            if let Ok(detour) = search(peers, node, route.detour(), members()).await
                 && peers.address(node) == address
             {
                 change(peers, node, &route, detour);
@@ -85,10 +88,12 @@ async fn watch(peers: &Peers, node: NodeId, members: &impl Fn() -> Vec<(NodeId, 
 /// The node responds on no path. It may only be busy, so this is no reason to change its route.
 struct NoResponse;
 
-/// Returns the fastest detour to a node, or `None` if the node responds directly.
+/// Returns a detour to a node, or `None` if the node responds directly. The current detour stays if
+/// it works, because a change ends all connections.
 async fn search(
     peers: &Peers,
     node: NodeId,
+    current: Option<Detour>,
     members: Vec<(NodeId, String)>,
 ) -> Result<Option<Detour>, NoResponse> {
     let others = members.into_iter().map(|(member, _)| member);
@@ -118,7 +123,13 @@ async fn search(
     drop(calls);
     // The node may have started, or the network may have healed, after the first direct call.
     let is_intact = responds(peers, node, None, began.elapsed() + DIRECT_MARGIN).await;
-    Ok((!is_intact && !is_planted("broken-link-without-detour")).then_some(detour))
+    if is_intact || is_planted("broken-link-without-detour") {
+        return Ok(None);
+    }
+    match current {
+        Some(_) => Ok(call(current).await.unwrap_or(Some(detour))),
+        None => Ok(Some(detour)),
+    }
 }
 
 /// Whether a node responds in time on a new connection.
@@ -130,6 +141,7 @@ async fn responds(peers: &Peers, node: NodeId, detour: Option<Detour>, within: D
     let request = pb::ContactRequest {
         header: Some(peers.header(node)),
         addresses: Vec::new(),
+        padding: vec![0; PADDING_BYTES * usize::from(!is_planted("link-check-is-small"))].into(),
     };
     let mut client = peer_client(channel);
     matches!(timeout(within, client.contact(request)).await, Ok(Ok(_)))

@@ -140,6 +140,7 @@ impl<Members: Fn() -> Vec<(NodeId, String)>> Prober<Members> {
         let request = pb::ContactRequest {
             header: Some(self.peers.header(node)),
             addresses: self.advertised.clone(),
+            ..pb::ContactRequest::default()
         };
         let response = tokio::time::timeout(QUERY_TIMEOUT, client.contact(request)).await;
         match response.map_err(|_| "request timed out")? {

@@ -86,6 +86,7 @@ impl Peer for PeerPort {
             .record_advertised(from, request.addresses);
         Ok(Response::new(pb::ContactResponse {
             addresses: self.peers.addresses().into_iter().collect(),
+            padding: request.padding,
         }))
     }
 
