@@ -173,6 +173,16 @@ async fn a_marker_reports_a_rollback_in_place() {
     check_readers(&cluster, &within, &beyond).await;
 }
 
+/// If the clock has gone back with the volumes, a discarded offset is higher than the new ones.
+async fn check_offset_of_a_later_clock(cluster: &Cluster, mut after: Offset) {
+    after.index += 128 * 300_000;
+    let api = cluster.addrs[cluster.nodes.len() - 1].api;
+    let page = http::get(api, &format!("/v1/history?room=lobby&after={after}")).await;
+    let page: Value = serde_json::from_str(&page.unwrap().body).unwrap();
+    assert_eq!(page["complete"], false, "{page}");
+    assert!(page["events"].to_string().contains("new 0"), "{page}");
+}
+
 #[tokio::test]
 async fn reverted_volumes_reuse_no_offset_without_a_marker() {
     for (members, gateways) in [(1, 0), (3, 1)] {
@@ -186,6 +196,7 @@ async fn reverted_volumes_reuse_no_offset_without_a_marker() {
         start(&mut cluster, 0..members).await;
         let back = check_readers(&cluster, &within, &beyond).await;
         assert!(last_offset(&back) > last_offset(&beyond));
+        check_offset_of_a_later_clock(&cluster, last_offset(&back)).await;
     }
 }
 

@@ -74,6 +74,8 @@ pub(crate) enum OldRule {
     EarlyDropsByDefault,
     /// A trial has no report after its connection, and a connection without one resets the count.
     EveryBreakIsEvidence,
+    /// An offset always contains its entry's index.
+    NoJumps,
 }
 
 impl OldRule {
@@ -99,7 +101,8 @@ impl OldRule {
             | Self::UnrecoverableSessionsResume
             | Self::PrefixesOverwritePatterns
             | Self::EarlyDropsByDefault
-            | Self::EveryBreakIsEvidence => 11,
+            | Self::EveryBreakIsEvidence
+            | Self::NoJumps => 11,
         }
     }
 }

@@ -16,6 +16,7 @@ use roomcast_platform::limiter::{Limiter, Permit, User};
 use roomcast_platform::opaque::Opaque;
 use roomcast_platform::outages::Outages;
 use roomcast_proto::command::{Settings, op::Kind};
+use roomcast_proto::offset::Offset;
 use roomcast_proto::peer::{GrantRequest, GrantResponse};
 use roomcast_proto::socketio::Parser;
 use roomcast_raft::{Consensus, ProposeError};
@@ -423,6 +424,22 @@ impl Group {
         let request = FanoutRequest::UserSockets(namespace.into(), identity.into(), reply);
         self.inbox.send(request).await.ok()?;
         sockets.await.ok()
+    }
+
+    /// Waits until an offset is applied, and returns its position. Returns `None` if the offset is
+    /// discarded or from another log.
+    ///
+    /// # Errors
+    /// This node lags, or cannot tell whether it does.
+    pub async fn position_of(&self, offset: Offset) -> Result<Option<Position>, ReadFailure> {
+        let is_near = |_: &_| !self.with_state(|state| state.is_far_ahead(offset));
+        let (mut applied, wait) = (self.replica.applied(), limits::READ_WAIT_DEADLINE);
+        let jumped = async { drop(applied.wait_for(is_near).await) };
+        // A renewal during the wait proves that this node has missed no jump.
+        if tokio::time::timeout(wait, jumped).await.is_err() && !self.lease.is_fresh(wait) {
+            return Err(ReadFailure::Unavailable);
+        }
+        self.history.position_of(offset).await
     }
 
     /// Whether this node may accept work for the group and act on its behalf.

@@ -157,11 +157,11 @@ impl History {
     }
 
     /// Waits until an offset is applied, and returns its position. Returns `None` at once if the
-    /// offset is discarded or from another log.
-    ///
-    /// # Errors
-    /// On timeout.
-    pub async fn position_of(&self, offset: Offset) -> Result<Option<Position>, ReadFailure> {
+    /// offset is discarded, far ahead or from another log. Fails on timeout.
+    pub(crate) async fn position_of(
+        &self,
+        offset: Offset,
+    ) -> Result<Option<Position>, ReadFailure> {
         let find = || self.replica.with_state(|state| state.position_of(offset));
         let mut applied = self.replica.applied();
         let reached = async {

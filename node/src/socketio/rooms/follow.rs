@@ -288,7 +288,7 @@ impl Follow {
         }
         self.numbering = group.numbering();
         let (from, is_known) = match self.options.after {
-            Some(after) => match group.history.position_of(after).await? {
+            Some(after) => match group.position_of(after).await? {
                 Some(position) => (StreamFrom::After(position), true),
                 // This node may not have applied the entry that starts the offset's epoch.
                 None if !group.holds_lease() => return Err(OperationError::Unavailable),

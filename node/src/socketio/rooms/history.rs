@@ -211,7 +211,7 @@ impl Io {
     ) -> Result<HistoryEntries, OperationError> {
         let group = self.group();
         if let Some(at) = query.offset() {
-            group.history.position_of(at).await?;
+            group.position_of(at).await?;
         }
         let numbering = group.numbering();
         let (gates, units) = (&self.admission().history, query.limit.clamp(8, 128) / 2);

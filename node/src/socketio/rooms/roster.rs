@@ -60,15 +60,15 @@ impl Io {
 
     /// Returns the position of an offset of this log.
     pub(crate) fn position_of(&self, offset: Offset) -> Option<Position> {
-        let numbering = self.group().numbering();
-        (numbering.position(offset)).filter(|_| offset.epoch == numbering.epoch())
+        let position = self.group().with_state(|state| state.position_of(offset));
+        position.filter(|_| offset.epoch == self.group().epoch())
     }
 
     /// Waits briefly until this node has applied an offset, and returns whether it has. Returns
     /// true for an offset of another log.
     pub(crate) async fn has_applied(&self, offset: Offset) -> bool {
         let group = self.group();
-        offset.epoch != group.epoch() || group.history.position_of(offset).await.is_ok()
+        offset.epoch != group.epoch() || group.position_of(offset).await.is_ok()
     }
 
     /// Encodes an event once, to send it to sockets individually.

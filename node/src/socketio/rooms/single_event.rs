@@ -22,7 +22,7 @@ impl Io {
         at: Offset,
     ) -> Result<Option<(Offset, FoundEvent)>, OperationError> {
         let group = self.group();
-        let position = group.history.position_of(at).await?;
+        let position = group.position_of(at).await?;
         let (numbering, mut found) = (group.numbering(), None);
         if let Some(position) = position {
             let query = FindEvent {

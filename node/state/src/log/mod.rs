@@ -19,7 +19,7 @@ use self::lineage::Ancestor;
 pub(crate) use self::lineage::Lineage;
 pub(crate) use self::numbering::Jumps;
 pub use self::numbering::Numbering;
-use crate::features::{ACCEPTED_LEVEL_MAX, SERVED_LEVEL_MIN};
+use crate::features::ACCEPTED_LEVEL_MAX;
 use crate::format::{Decoded, Format, SnapshotError, ValueReader, ValueWriter, Wire, wire_struct};
 use crate::old_rules::{FeatureLevel, OldRule};
 
@@ -201,7 +201,7 @@ impl LogHead {
     /// Moves to the next entry.
     pub(crate) fn advance(&mut self, index: u64, command: &command::Command) {
         if let Some(command::command::Body::Jump(jump)) = &command.body
-            && self.level.0 >= SERVED_LEVEL_MIN
+            && !self.replays(OldRule::NoJumps)
         {
             // Raft's own entries before the jump may have the indexes of discarded events too.
             self.jumps.add(self.index + 1, jump.number);

@@ -225,7 +225,18 @@ impl LocalState {
     /// Returns the position of an offset, unless the offset is discarded or from another log.
     #[must_use]
     pub fn position_of(&self, offset: Offset) -> Option<Position> {
-        self.state.position_of(command::Offset::of(offset))
+        let position = self.state.position_of(command::Offset::of(offset));
+        position.filter(|_| !self.is_far_ahead(offset))
+    }
+
+    /// Whether only a jump can reach an offset. If this node has not missed one, a revert has
+    /// discarded the offset, and the clock was then earlier than at the offset's jump.
+    #[must_use]
+    pub fn is_far_ahead(&self, offset: Offset) -> bool {
+        // A node that holds a lease lags by seconds, which is far fewer entries.
+        const LAG_ENTRIES_MAX: u64 = 1 << 16;
+        let position = self.state.position_of(command::Offset::of(offset));
+        position.is_some_and(|it| it.index > self.position().index + LAG_ENTRIES_MAX)
     }
 
     /// Iterates over the epochs in whose offsets an entry can appear, newest first.
@@ -242,7 +253,11 @@ impl LocalState {
     /// Where a reader with a discarded offset continues, if the log was reverted or restored.
     #[must_use]
     pub fn restore_point(&self, discarded: Offset) -> Option<Position> {
-        self.state.restore_point(command::Offset::of(discarded))
+        match self.is_far_ahead(discarded) {
+            // Any jump may be the one that followed the revert.
+            true => Some(Position::ZERO),
+            false => self.state.restore_point(command::Offset::of(discarded)),
+        }
     }
 
     /// Returns the session of a socket that is or recently was on this node. On a gateway it
