@@ -26,6 +26,9 @@ pub(crate) const DISK_RESERVE_BYTES: u64 = 16 << 20;
 /// It encrypts the document. Simulated connections have no TLS.
 pub(crate) const SECRET: &str = "secret-of-the-simulated-cluster-0123456789";
 
+/// The only member of the cell that a split creates. Its log is not the cluster's.
+pub(crate) const SPLIT_OFF_NODE: &str = "node Z";
+
 pub(crate) type Flags = Vec<(&'static str, String)>;
 
 /// A place for a process. Its address, disk and ID can change.
@@ -203,7 +206,7 @@ impl Cluster {
     pub(crate) fn split_off(&self, host: IpAddr, disk: Rc<Disk>) -> Self {
         let cell = Self::without_nodes(self.setup);
         cell.node_count.set(25);
-        cell.add(host, Some(disk), 1);
+        assert_eq!(cell.add(host, Some(disk), 1).name, SPLIT_OFF_NODE);
         cell.founders.borrow_mut().push(host);
         cell
     }

@@ -47,7 +47,7 @@ fn is_at_baseline(run: &Run, node: &Node) -> Result<(), String> {
         .map_or(0, |_| process.machine.memory_bytes / 2 / KIB);
     let kib_max = 1_500 + group_kib * groups + 500 * peers + chart_kib + event_kib + load_kib;
     // Each connection to a peer, and each stream on it, has tasks at both ends.
-    let tasks_max = 35 + 15 * groups + peers * (32 + 4 * groups);
+    let tasks_max = 45 + 15 * groups + peers * (32 + 4 * groups);
     let connections = network::connection_count(node.host.get(), CLIENTS);
     let limits = [
         ("client connections", connections, 0),

@@ -72,7 +72,9 @@ impl<S: Subscriber> Layer<S> for NodeLog {
                 reached(name);
             }
         }
-        crate::clients::jumps::observe(&line);
+        if process.name != crate::cluster::SPLIT_OFF_NODE {
+            crate::clients::jumps::observe(&line);
+        }
         crate::checks::log::check(&process, &line);
         if level == Level::ERROR {
             process.last_error.replace(line);
