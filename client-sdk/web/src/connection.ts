@@ -5,7 +5,7 @@ import { backoff, CLOSED, ignore, Scope } from "./scope.js";
 import { fetchToken, haveSameClaims, retryStale, type Token, tryToken } from "./tokens.js";
 import type { ClientOptions, ConnectionState, RoomEvent } from "./types.js";
 import { describeMismatch } from "./version.js";
-import { deletedIds, type Entry, type Session, snapshot, toEvent } from "./wire.js";
+import { deletedIds, type Entry, isSameEpoch, type Session, snapshot, toEvent } from "./wire.js";
 import { Withdrawal } from "./withdrawal.js";
 
 /** A connection that has lasted this long resets the delay between attempts. */
@@ -50,6 +50,8 @@ export class Connection {
   rejection?: RoomcastError;
   /** The most events that a request for history asks for. It is lowered while such requests lose their link. */
   pageEvents = Infinity;
+  /** Whether the current link leads to another log than the previous one. */
+  hasNewLog = false;
   /** The server's time at the start of the latest link. */
   linkedAt = 0;
   /** It is set if the option `debug` is. It must not get tokens or the data of events. */
@@ -323,6 +325,7 @@ export class Connection {
       if (mismatch) return link.scope.end(/^roomcast:.*connect$/.test(event) ? new RoomcastError("unavailable", event) : new RoomcastError("version_mismatch", mismatch));
     }
     this.log?.(`received ${JSON.stringify(event)} at ${entry.offset} for [${rooms.join()}]`);
+    if (!this.link) this.hasNewLog = !isSameEpoch(this.#offset ?? "", entry.resume ?? "");
     this.#offset = entry.resume ?? entry.offset;
     if (!this.link) return this.#begin(link, args[0] as Session, at);
 

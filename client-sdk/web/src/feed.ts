@@ -55,8 +55,8 @@ export function openFeed(memberships: Memberships, rooms: string[], options: Sub
   const membership: Membership = new Membership(memberships, scope, rooms, {
     joining: pause,
     joined: (through) => enqueue({ through }),
-    // The new link may lead to a restored log, in which the end of a backlog has no meaning.
-    resumed: () => firstBacklog() >= 0 && membership.join(),
+    // In a restored log, the end of a backlog has no meaning. Otherwise the read continues, because no link may last for all of it.
+    resumed: () => connection.hasNewLog && firstBacklog() >= 0 && membership.join(),
     received: receive,
     paused,
   });

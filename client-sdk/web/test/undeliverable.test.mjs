@@ -116,6 +116,16 @@ concurrently("an event that a flaky link can carry", () => {
     assert.deepEqual(proxy.budgets, []);
   });
 
+  it("is among the last events, although no connection lasts for all of them", async (t) => {
+    const [{ client, proxy }, room] = [await user(t), unique()];
+    const events = range(0, 12).map((number) => number + LARGE.slice(0, 30_000));
+    await fill(room, events);
+    proxy.budgets.push(...range(0, 30).map(() => 200_000));
+    proxy.cut();
+    assert.deepEqual((await follow(client, room, { last: 12 })).log, events);
+    assert.ok(proxy.budgets.length, "the read has ended only on an intact link");
+  });
+
   it("is in the history of many rooms after one connection has broken within it", async (t) => {
     const [{ client, proxy }, rooms] = [await user(t), range(0, 60).map(() => unique())];
     await cluster.publish(rooms[0], "n", LARGE.slice(0, 20_000), { rooms });

@@ -43,7 +43,7 @@ export interface Limits {
 export const roomsOf = (chatId: string): [parts: string, index: string] => [`answer:${chatId}`, `answers:${chatId}`];
 
 /** Lengthens the pauses by a constant factor, so that a reader lags by a constant share of the answer's age. */
-export function pauseAfter(elapsedMs: number, requests: number): number {
+function pauseAfter(elapsedMs: number, requests: number): number {
   const ageMs = Math.max(elapsedMs, PART_EVERY_MS);
   const factor = Math.max(PLANNED_MS / ageMs, 2) ** (1 / Math.max(requests, 1));
   return Math.max(Math.round(ageMs * (factor - 1)), PART_EVERY_MS);
