@@ -19,13 +19,18 @@ const OUTAGES = {
   leaderless: () => reply(503, { ok: false, error: { code: "unavailable", message: "no leader" } }),
 };
 
-/** Runs a scenario until its timers have ended. The API is behind a proxy that accepts `bytesMax`, and it rejects the event `poison`. */
-async function simulate(scenario, { bytesMax = 1 << 20, outage } = {}) {
-  const [host, stored, offsets, calls] = [startHost(), [], new Map(), []];
+/**
+ * Runs a scenario until its timers have ended. The API is behind a proxy that accepts `bytesMax`, and it rejects the event `poison`.
+ * `bytesPerMs` is the speed of a slow link.
+ */
+async function simulate(scenario, { bytesMax = 1 << 20, bytesPerMs, outage } = {}) {
+  const [host, stored, offsets, calls, sizes] = [startHost(), [], new Map(), [], []];
   async function fetch(_, { body, signal }) {
     const request = host.current();
     if ((request.used = (request.used ?? 0) + 1) > request.limit) throw new Error("Too many subrequests.");
     const { publishes } = JSON.parse(body);
+    sizes.push(publishes.length);
+    if (bytesPerMs) await Promise.race([host.sleep(Buffer.byteLength(body) / bytesPerMs), OUTAGES.silent(() => undefined, signal)]);
     const apply = () => publishes.map(({ key, args: [data] }) => {
       if (!key || !offsets.has(key)) offsets.set(key, `e.${stored.push(Object.assign(data, { at: host.now }))}.0`);
       return { ok: true, offset: offsets.get(key) };
@@ -50,7 +55,7 @@ async function simulate(scenario, { bytesMax = 1 << 20, outage } = {}) {
   } finally {
     host.restore();
   }
-  return { calls, stored };
+  return { calls, stored, sizes };
 }
 
 const SIZES = { small: {}, large: { padding: "語".repeat(1000) }, huge: { padding: "語".repeat(5000) }, poison: { event: "poison" } };
@@ -100,6 +105,25 @@ for (const [kind, ms] of Object.keys(OUTAGES).flatMap((kind) => [1000, 5000, 35_
     }
   });
 }
+
+const burst = (publish, count, bytes = 5000) => () => range(0, count).forEach(() => publish({ padding: "x".repeat(bytes) }));
+
+for (const [bytesPerMs, count] of [[62, 110], [8, 25]]) {
+  it(`a backlog passes a link of ${bytesPerMs} kB/s once and in order`, async () => {
+    const { calls, stored } = await simulate(({ at, publish }) => at(0, {}, burst(publish, count)), { bytesPerMs });
+    assert.deepEqual([stored.map(([number]) => number), calls.filter(({ code }) => code !== "ok").length], [range(0, count), 0]);
+  });
+}
+
+it("an event that outlasts an attempt gets more time for its retry", async () => {
+  const { calls } = await simulate(({ at, publish }) => at(0, {}, burst(publish, 1, 700_000)), { bytesPerMs: 62 });
+  assert.equal(calls[0].code, "ok");
+});
+
+it("on a fast link, a timeout costs one small batch", async () => {
+  const { stored, sizes } = await simulate(({ at, publish }) => at(0, {}, burst(publish, 207)), { outage: { kind: "silent", from: 0, ms: 1000 } });
+  assert.deepEqual([stored.map(([number]) => number), sizes], [range(0, 207), [102, 3, 102, 102]]);
+});
 
 it("the publishes of an ended request neither fill the queue nor delay the next request", async () => {
   const { calls } = await simulate(({ at, publish }) => {

@@ -8,8 +8,8 @@ import { RoomcastError } from "../errors.js";
 import { ignore } from "../scope.js";
 import type { WireError } from "../wire.js";
 import { Failure } from "./failure.js";
-import type { Http } from "./http.js";
-import { type Budget, type Caller, isPending, OVERTAKEN_MS, type Publish, Queue, type Results } from "./queue.js";
+import { ATTEMPT_MS, type Http } from "./http.js";
+import { BATCH_BYTES_MAX, type Budget, type Caller, isPending, OVERTAKEN_MS, type Publish, Queue, type Results } from "./queue.js";
 
 /** The API's limit for a body. A node can break the connection for a larger one, which would leave the outcome unknown. */
 const PUBLISH_BYTES_MAX = 8 * 1024 * 1024;
@@ -21,6 +21,10 @@ const LOOK_SHARE = 1 / 4;
 const LOOK_MS_MAX = 50;
 /** A full queue may hold the publishes of callers that are gone. After this time, it does not. */
 const EXCESS_MS = 2 * (LOOK_MS_MAX + OVERTAKEN_MS);
+/** The size of a batch after a lost response, because a slow link may never carry a full batch within an attempt. */
+const SMALL_BATCH_BYTES = 16 * 1024;
+/** Batches then grow to the size that the link has been seen to carry in this time. A fast link needs one batch for that. */
+const BATCH_MS = ATTEMPT_MS / 2;
 
 type Outcome = { ok: true; offset: string } | { ok: false; error: WireError };
 
@@ -35,6 +39,8 @@ const toJson = ({ json, hasKey, uncertain, sentAt }: Publish) => (hasKey && unce
 
 export class Batches {
   readonly #queues = new Map<string, Queue>();
+  /** All namespaces share the link. */
+  #bytesMax = BATCH_BYTES_MAX;
 
   constructor(readonly http: Http) {}
 
@@ -126,7 +132,7 @@ export class Batches {
   }
 
   async #send(queue: Queue, sender: Caller): Promise<void> {
-    const batch = queue.nextBatch();
+    const batch = queue.nextBatch(this.#bytesMax);
     if (!batch.length) return;
     queue.sender = sender;
     const body = `{"publishes":[${batch.map(toJson).join()}]}`;
@@ -134,12 +140,18 @@ export class Batches {
       if (!publish.uncertain++) publish.sentAt = Date.now();
       if (publish.budget && publish.caller === sender) publish.budget.left--;
     }
-    const results = await this.http.attemptJson<{ outcomes?: Outcome[] }>({ route: "publish-batch", body }).then(
+    const [bytes, startedAt] = [batch.reduce((sum, publish) => sum + publish.bytes, 0), performance.now()];
+    // A single event cannot be split, so its retry gets more time instead.
+    const ms = bytes > this.#bytesMax && batch.some(({ uncertain }) => uncertain > 1) ? 2 * ATTEMPT_MS : ATTEMPT_MS;
+    const results = await this.http.attemptJson<{ outcomes?: Outcome[] }>({ route: "publish-batch", body }, ms).then(
       ({ outcomes }): Results => (outcomes?.length === batch.length
         ? outcomes.map((outcome) => (outcome.ok ? outcome.offset : new Failure(outcome.error)))
         : new Failure({ code: "internal", message: "the response lacks the outcomes of the batch; expected: the API port of a node" })),
       (failure: Failure) => failure,
     );
+    const carried = (bytes * BATCH_MS) / Math.max(performance.now() - startedAt, 1);
+    if (Array.isArray(results)) this.#bytesMax = Math.min(Math.max(this.#bytesMax, carried), BATCH_BYTES_MAX);
+    else if (results.isUncertain) this.#bytesMax = SMALL_BATCH_BYTES;
     const retried = queue.record(sender, batch, results);
     if (queue.sender !== sender) return;
     // A node that rejects single events responds with 200.

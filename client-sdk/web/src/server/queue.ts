@@ -6,7 +6,7 @@ import type { Outage } from "./outage.js";
 /** The API's limit. */
 const BATCH_EVENTS_MAX = 1000;
 /** Half of the body that nginx accepts by default. A larger event is sent alone. */
-const BATCH_BYTES_MAX = 512 * 1024;
+export const BATCH_BYTES_MAX = 512 * 1024;
 /** Timers fire in the order of their due times, also under load. This margin is for the clocks of different requests. */
 export const OVERTAKEN_MS = 200;
 
@@ -80,13 +80,13 @@ export class Queue {
     }
   }
 
-  nextBatch(): Publish[] {
+  nextBatch(bytesMax: number): Publish[] {
     const batch: Publish[] = [];
     let [bytes, eventsMax] = [0, BATCH_EVENTS_MAX];
     for (const publish of this.awaited()) {
       bytes += publish.bytes;
       eventsMax = Math.min(eventsMax, publish.batchMax ?? eventsMax);
-      if (batch.length && (batch.length >= eventsMax || bytes > BATCH_BYTES_MAX)) break;
+      if (batch.length && (batch.length >= eventsMax || bytes > bytesMax)) break;
       batch.push(publish);
     }
     return batch;
