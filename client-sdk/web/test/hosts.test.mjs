@@ -14,6 +14,7 @@ const reply = (status, body) => ({ ok: status === 200, status, headers: new Head
 const OUTAGES = {
   refused: () => Promise.reject(new TypeError("fetch failed", { cause: { code: "ECONNREFUSED" } })),
   lost: (apply) => Promise.reject(apply() && new Error("Network connection lost.")),
+  unresolved: () => Promise.reject(new Error("Network connection failed: failed to lookup address information: Name or service not known")),
   gateway: () => reply(502, "Bad Gateway"),
   silent: (apply, signal) => new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason), apply())),
   leaderless: () => reply(503, { ok: false, error: { code: "unavailable", message: "no leader" } }),
@@ -101,7 +102,7 @@ for (const [kind, ms] of Object.keys(OUTAGES).flatMap((kind) => [1000, 5000, 35_
       if (call.at >= outage.from + ms || ms === 1000) assert.equal(call.code, "ok");
       if (call.at >= outage.from + ms + 10_000) assert.ok(call.ms <= 2 * ROUND_TRIP_MS, `${call.ms} ms after the outage`);
       if (isQuick) assert.ok(call.ms < 7000, `${call.ms} ms`);
-      if (call.code !== "ok" && ["refused", "leaderless"].includes(kind)) assert.equal(call.code, "unavailable");
+      if (call.code !== "ok" && ["refused", "unresolved", "leaderless"].includes(kind)) assert.equal(call.code, "unavailable");
     }
   });
 }

@@ -5,7 +5,8 @@ import { isTemporary, isUncertain, type WireError } from "../wire.js";
 
 /** The error codes of Node.js and Bun for a connection that was never established, or whose TLS handshake has failed. */
 const UNSENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|ConnectionRefused|FailedToOpenSocket)$|CERT|^UNABLE_TO_VERIFY_|^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)$/;
-/** Cloudflare's error has no code. */
+/** The errors of Cloudflare's runtime have no code. */
+const UNRESOLVED = /failed to lookup address|DNS lookup failed/i;
 const REQUESTS_USED_UP = /too many subrequests/i;
 
 export class Failure extends Error {
@@ -45,7 +46,7 @@ export function toFailure(cause: unknown, url: string, isQuick: boolean): Failur
   // The message of Node.js is only "fetch failed".
   const { message, code, syscall }: SystemError = (cause as SystemError | undefined)?.cause ?? cause ?? {};
   if (REQUESTS_USED_UP.test(String(message))) return platformLimit(`the platform allows this invocation no further request: ${message}`, cause);
-  const isUnsent = syscall === "connect" || UNSENT.test(String(code));
+  const isUnsent = syscall === "connect" || UNSENT.test(String(code)) || UNRESOLVED.test(String(message));
   const reason = [typeof code === "string" && !message?.includes(code) && code, message?.trim()].filter(Boolean).join(": ");
   return new Failure({ code: isUnsent ? "unavailable" : "unknown_outcome", message: `cannot reach ${url}: ${reason}` }, cause, isUnsent || isQuick ? url : undefined);
 }
