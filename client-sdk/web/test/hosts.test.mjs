@@ -169,7 +169,7 @@ async function record(seconds, options, { closesAfterMs, outage } = {}) {
     if (closesAfterMs) setTimeout(() => stream.cancel(), closesAfterMs);
   }), { outage });
   const parts = stored.filter(({ text }) => text);
-  for (const [index, { at }] of parts.slice(1).entries()) assert.ok(at <= parts[index].at + (parts[index].pauseMs ?? 0) + 2000, "a part is later than announced");
+  if (!outage) for (const [index, { at }] of parts.slice(1).entries()) assert.ok(at <= parts[index].at + (parts[index].pauseMs ?? 0) + 2000, "a part is later than announced");
   return { requests: request.used, errors, words: stored.map(({ text }) => text).join("").split("word").length - 1, end: stored.at(-1) };
 }
 
@@ -192,4 +192,16 @@ for (const [name, seconds, options, faults] of [["requestsMax", 7200, { requests
 it("the retries of a recording leave the application its requests", async () => {
   const { requests, errors } = await record(60, {}, { outage: { kind: "refused", from: 10_000, ms: 50_000 } });
   assert.deepEqual([requests, errors.map(({ code }) => code)], [40, ["platform_limit"]]);
+});
+
+for (const [kind, from] of [["refused", 0], ["gateway", 3000], ["leaderless", 3000]]) {
+  it(`a recording outlasts 45 seconds of the outage "${kind}" from ${from} ms`, async () => {
+    const { errors, words, end } = await record(80, { requestsMax: Infinity }, { outage: { kind, from, ms: 45_000 } });
+    assert.deepEqual([errors, words, end.isLast], [[], 80, true]);
+  });
+}
+
+it("a recording fails if an outage outlasts its answer", async () => {
+  const { errors } = await record(40, { requestsMax: Infinity }, { outage: { kind: "refused", from: 3000, ms: 120_000 } });
+  assert.deepEqual(errors.map(({ code }) => code), ["unavailable"]);
 });

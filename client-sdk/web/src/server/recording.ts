@@ -4,7 +4,7 @@
 // have one chunk per line. A part has a number instead of an idempotency key, because a cluster remembers too few keys for this rate.
 // A second room is an index of beginnings and ends, which the parts of an earlier, unfinished answer would otherwise bury.
 
-import { RoomcastError } from "../errors.js";
+import { hasCode, RoomcastError } from "../errors.js";
 import { randomKey } from "../wire.js";
 import type { Channel } from "./client.js";
 import { encode } from "./events.js";
@@ -97,7 +97,7 @@ export class Recorder {
     }, this.limits.afterCloseMs);
   }
 
-  /** Publishes the chunks until the answer has ended. No request waits for it, so it outlasts a short outage. */
+  /** Publishes the chunks until the answer has ended. No request waits for it, so it outlasts an outage. */
   async run(chatId: string, answerId: string | undefined): Promise<void> {
     const [room, index] = roomsOf(chatId);
     try {
@@ -133,8 +133,18 @@ export class Recorder {
     return undefined;
   }
 
-  #publish(rooms: string[], event: string, data: AnswerOptions | Part, key: string | null = null): Promise<string> {
+  /** Repeats a call that has timed out, unless the answer had ended before that call. Readers skip a repeated part. */
+  async #publish(rooms: string[], event: string, data: AnswerOptions | Part, key: string | null = null): Promise<string> {
     const { batches, namespace } = this.channel;
-    return batches.publish(namespace, encode({ namespace, rooms, event, key }, data), { hasKey: key !== null, waitForCluster: true, budget: this.#budget });
+    const json = encode({ namespace, rooms, event, key }, data);
+    for (; ; await sleep(PART_EVERY_MS)) {
+      const isLastCall = this.#hasEnded;
+      try {
+        return await batches.publish(namespace, json, { hasKey: key !== null, waitForCluster: true, budget: this.#budget });
+      } catch (error) {
+        const isOutage = hasCode(error, "unavailable") || hasCode(error, "unknown_outcome");
+        if (!isOutage || isLastCall || this.#isOutOfTime || this.#budget.left <= 0) throw error;
+      }
+    }
   }
 }
