@@ -17,7 +17,7 @@ type Reply<Response> = { response: Response; rejection?: never } | { response?: 
  * twice the time of the previous one. Otherwise, timeouts would use up a slow link, and a backlog would never shrink.
  */
 const DEADLINE_MS = 3000, DEADLINE_MS_MAX = 24_000;
-/** No keepalive detects a node that hangs before its connection is established. */
+/** A connection that is not yet established carries no data, so a slow network does not explain its delay. */
 const CONNECTING_MS_MAX = 12_000;
 const TEMPORARY = new Set([
   status.UNAVAILABLE, status.RESOURCE_EXHAUSTED, status.DEADLINE_EXCEEDED, status.UNKNOWN, status.CANCELLED, status.INTERNAL,
@@ -45,8 +45,8 @@ export class Caller {
     return this.retried.size > 0;
   }
 
-  /** Repeats a call until a node responds to it or rejects it. */
-  async request<Response>(call: Call<Response>): Promise<Reply<Response>> {
+  /** Repeats a call until a node responds to it or rejects it. `failed` runs after each attempt that is repeated. */
+  async request<Response>(call: Call<Response>, failed?: () => void): Promise<Reply<Response>> {
     for (let ms = this.deadlineMs; !this.stopped;) {
       const node = this.node ??= this.nodes.dial(), sentAt = performance.now();
       const [error, response] = await new Promise<[ServiceError | null, Response | undefined]>((resolve) => {
@@ -80,6 +80,7 @@ export class Caller {
       this.failure = known ?? `a call to ${node.address} failed with ${describeFailure(error)}`;
       if (isCurrent) warn(`roomcast: ${this.failure} and is retried`);
       this.retried.add(call);
+      failed?.();
       await this.wait(retryPause(RETRY_PAUSE_MS, retryAfterMs));
     }
     this.retried.delete(call);

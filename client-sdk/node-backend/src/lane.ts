@@ -100,6 +100,11 @@ export class Lane implements Wait {
     return taken;
   }
 
+  /** Returns the last of the taken jobs to the queue. */
+  putBack(jobs: Publish[]): void {
+    this.jobs.unshift(...jobs);
+  }
+
   /** The taken jobs are finished. After a rejection, the wait lasts until the lane is empty, because it may never catch up. */
   progressed(replacements: Publish[]): void {
     this.jobs.unshift(...replacements);

@@ -13,12 +13,10 @@ import type { ApiClient } from "./protocol/roomcast/v1/Api.js";
 export interface NodesOptions extends AccessOptions, ErrorOptions {}
 
 const MESSAGE_BYTES_MAX = 8 * 1024 * 1024;
+/** Deadlines and the follower's watchdog detect a dead node. A keepalive would end slow calls, because its ping waits for their data. */
 const CHANNEL: grpc.ClientOptions = {
   "grpc.max_receive_message_length": -1,
   "grpc.max_send_message_length": MESSAGE_BYTES_MAX,
-  // A node that is gone without a word is noticed within so long.
-  "grpc.keepalive_time_ms": 5000,
-  "grpc.keepalive_timeout_ms": 5000,
 };
 /**
  * grpc-js shares one connection among clients with equal options, even if its node hangs. An option that changes this often

@@ -5,7 +5,7 @@ import { Lane, LARGE_BYTES, sizeOf, withEnd, type Job, type Operation, type Publ
 import type { NodesOptions } from "./nodes.js";
 import { Progress } from "./progress.js";
 import type { PublishBatchResponse__Output } from "./protocol/roomcast/v1/PublishBatchResponse.js";
-import { BATCH_BYTES_MAX, IN_DOUBT, mayBeApplied, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "./sending.js";
+import { BATCH_BYTES_MAX, IN_DOUBT, mayBeApplied, PASSING, RETRY_PAUSE_MS, retryPause, SMALL_BATCH_BYTES, type Rejection } from "./sending.js";
 import { WaitReporter } from "./waits.js";
 
 /** Lanes that may share a batch. A batch is as slow as its slowest namespace. */
@@ -18,6 +18,8 @@ interface Pool {
 
 /** Half of what a node accepts in one request. */
 const BATCH_MAX = 500;
+/** After a failure, batches grow to the size that the link has been seen to carry in this time. Every call's deadline is longer. */
+const BATCH_MS = 2000;
 /** The concurrent calls of one pool. All pools together stay well below the 64 requests that a node allows a token. */
 const CALLS_MAX = 4;
 /** Overloaded nodes delay their busiest namespaces. A lane with this many jobs therefore shares no batch with quiet lanes. */
@@ -37,6 +39,7 @@ export class Outbox {
   private readonly pools: Record<"quiet" | "busy" | "rejected", Pool>;
   private readonly id = randomBytes(9).toString("base64url");
   private keys = 0;
+  private batchBytesMax = BATCH_BYTES_MAX;
   /** Only namespaces with unfinished jobs have a lane. */
   private readonly lanes = new Map<string, Lane>();
   /** The lanes that join a pool at the end of this tick, when their size is known. */
@@ -139,7 +142,7 @@ export class Outbox {
   }
 
   private takeBatch({ ready }: Pool): Map<Lane, Publish[]> {
-    const batch = new Map<Lane, Publish[]>(), space = { jobsLeft: BATCH_MAX, bytes: 0, bytesMax: BATCH_BYTES_MAX };
+    const batch = new Map<Lane, Publish[]>(), space = { jobsLeft: BATCH_MAX, bytes: 0, bytesMax: this.batchBytesMax };
     for (const lane of ready) {
       if (lane.head && "call" in lane.head) continue;
       const jobs = lane.takePublishes(space);
@@ -151,11 +154,36 @@ export class Outbox {
     return batch;
   }
 
+  /** Reduces a failed batch to its first events. The others keep their keys and their places. */
+  private shrink(batch: Map<Lane, Publish[]>): void {
+    this.batchBytesMax = SMALL_BATCH_BYTES;
+    let bytes = 0, count = 0;
+    for (const [lane, jobs] of batch) {
+      const kept = jobs.filter((job) => {
+        bytes += sizeOf(job);
+        return !count++ || bytes <= SMALL_BATCH_BYTES;
+      });
+      lane.putBack(jobs.splice(kept.length));
+      if (jobs.length) continue;
+      batch.delete(lane);
+      this.wake(lane);
+    }
+  }
+
   private async publish(pool: Pool): Promise<void> {
-    const batch = this.takeBatch(pool), all = [...batch.values()].flat();
-    const { response, rejection } = await pool.caller.request(batchCall(all));
+    const batch = this.takeBatch(pool), jobsOf = () => [...batch.values()].flat();
+    let sentAt = 0;
+    const { response, rejection } = await pool.caller.request<PublishBatchResponse__Output>((...args) => {
+      sentAt = performance.now();
+      batchCall(jobsOf())(...args);
+    }, () => { this.shrink(batch); });
+    const all = jobsOf();
+    if (response && this.batchBytesMax < BATCH_BYTES_MAX) {
+      const carried = bytesOf(all) * BATCH_MS / Math.max(performance.now() - sentAt, 1);
+      this.batchBytesMax = Math.min(Math.max(this.batchBytesMax, carried), BATCH_BYTES_MAX);
+    }
     if (rejection && CAUSED_BY_CONTENT.has(rejection.code) && all.length > 1) {
-      const half = all.reduce((sum, job) => sum + sizeOf(job), 0) / 2;
+      const half = bytesOf(all) / 2;
       for (const job of all) job.batchBytesMax = half;
       for (const [lane, jobs] of batch) this.advance(lane, jobs);
       return;
@@ -195,6 +223,10 @@ export class Outbox {
     if (!lane.rejected(jobs, rejection) || caller.stopped) this.wake(lane);
     else this.pauses.set(lane, setTimeout(() => { this.wake(lane); }, retryPause(RETRY_PAUSE_MS, rejection.retryAfterMs)));
   }
+}
+
+function bytesOf(jobs: Publish[]): number {
+  return jobs.reduce((sum, job) => sum + sizeOf(job), 0);
 }
 
 /** A retry states its age, so that a node which may have forgotten its key rejects it instead of repeating the event. */

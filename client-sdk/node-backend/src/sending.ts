@@ -4,6 +4,8 @@ import type { Event } from "./protocol/roomcast/v1/Event.js";
 
 /** The payload that is sent together. With its framing, it stays below 1 MiB, which is the default limit of nginx. */
 export const BATCH_BYTES_MAX = 512 * 1024;
+/** The payload that is sent together after a failure, because a slow link may never carry a full batch in time. */
+export const SMALL_BATCH_BYTES = 16 * 1024;
 /** Refusals that pass: the log has no leader, or too much to do. */
 export const PASSING = new Set(["unavailable", "overloaded", "unknown_outcome", "timeout"]);
 /** After these errors, an operation may have been applied. */

@@ -35,7 +35,7 @@ function world(t) {
   const PublishBatch = ({ publishes }, ...args) => {
     self.batches.push(publishes);
     if (self.gate === publishes[0].namespace) return args.at(-1)(failure(BUSY));
-    const refusal = self.refuse?.(publishes);
+    const refusal = self.refuse?.(publishes, args[1]);
     if (refusal) return args.at(-1)(refusal);
     const stopped = new Map();
     const outcomes = publishes.map(({ namespace, event, key }) => {
@@ -155,6 +155,43 @@ test("on a slow link, only the first batch of a backlog times out", async (t) =>
   };
   for (let batch = 0; batch < 10; batch++) await caller.request(call);
   assert.equal(timeouts, 2);
+});
+
+for (const isApplied of [false, true]) {
+  test(`a backlog passes a slow link once and in order, although its large batches are ${isApplied ? "not confirmed" : "lost"}`, async (t) => {
+    const w = world(t), emitter = w.emitter(), BYTES_PER_MS = 10, sent = Array.from({ length: 220 }, (_, index) => String(index));
+    let timeouts = 0;
+    t.mock.method(Caller.prototype, "wait", () => timeouts > 20 && emitter.outbox.stop());
+    w.refuse = (publishes, { deadline }) => {
+      const ms = publishes.length * 5000 / BYTES_PER_MS, allowed = deadline - Date.now();
+      w.now += Math.min(ms, allowed);
+      if (ms <= allowed) return undefined;
+      if (isApplied) for (const { key, namespace, event } of publishes) if (!w.keys.has(key)) w.keys.set(key, w.applied.push([namespace, event.name]));
+      return { code: status.DEADLINE_EXCEEDED, details: String(timeouts++), metadata: new Metadata() };
+    };
+    for (const name of sent) for (const namespace of ["/a", "/b"]) if (namespace === "/a" || name < 60) emitter.of(namespace).emit(name, "x".repeat(5000));
+    await emitter.close();
+    assert.deepEqual([w.errors.length, w.of("/a"), w.of("/b")], [0, sent, sent.slice(0, 60)]);
+    assert.ok(timeouts <= 2, `${timeouts} timeouts`);
+  });
+}
+
+test("on a fast link, a broken connection costs one small batch, which may split several namespaces", async (t) => {
+  const w = world(t), emitter = w.emitter(), names = Array.from({ length: 50 }, (_, index) => `/${index}`);
+  t.mock.method(Caller.prototype, "wait", () => undefined);
+  w.refuse = () => w.batches.length === 1 && { code: status.UNAVAILABLE, details: "Connection dropped", metadata: new Metadata() };
+  for (const round of ["a", "c"]) {
+    for (const name of names) for (const event of [round, `${round}2`]) emitter.of(name).emit(event, "x".repeat(5000));
+    await emitter.flush();
+  }
+  for (const name of names) assert.deepEqual(w.of(name), ["a", "a2", "c", "c2"]);
+  assert.deepEqual([w.batches[0].length, w.batches[1].length, w.batches.at(-1).length], [100, 3, 100]);
+});
+
+test("no keepalive, whose ping would wait for a large event, ends a call before its deadline", () => {
+  const node = new Nodes({ nodes: ["127.0.0.1:1"] }).dial(), { options } = node.api.getChannel().internalChannel;
+  node.close();
+  assert.equal(options["grpc.keepalive_time_ms"], undefined);
 });
 
 test("a wait names the cause for which no node is reached", async (t) => {

@@ -17,7 +17,7 @@ import { ownNodes, UNOWNED } from "./own_nodes.mjs";
 import { proxy } from "./proxy.mjs";
 import { application, freePort, sleep, until } from "./world.mjs";
 
-/** The second outage outlasts the first deadlines of a call, the keepalive, and the time for which nodes keep a process's sockets. */
+/** The second outage outlasts the first deadlines of a call, and the time for which nodes keep a process's sockets. */
 const OUTAGES_S = (process.env.OUTAGES_S ?? "1,12").split(",").map(Number);
 const RATE = Number(process.env.RATE ?? 50), TICK_MS = 20;
 /** A round trip outlasts the pause between two events, so a queue is never idle. */
