@@ -1,9 +1,12 @@
 // Compares the queue of operations with their sequential execution, while results are reordered, lost or negative. Needs no nodes.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:net";
 import { test } from "node:test";
 import { Metadata, status } from "@grpc/grpc-js";
 import fc from "fast-check";
 import { Operations } from "../dist/esm/backend/operations.js";
+import { Stream } from "../dist/esm/backend/stream.js";
 import { Emitter } from "../dist/esm/emitter.js";
 import { Outbox } from "../dist/esm/outbox.js";
 
@@ -169,3 +172,39 @@ for (const code of ["rejected", "namespace_closed", "closed"]) {
     assert.match(error.message, /^roomcast: the event "paid" was not confirmed: /);
   });
 }
+
+test("a backlog is repeated in small messages, whose results keep a slow stream alive", () => {
+  const queue = new Operations(() => ({ schedule() {} }));
+  const submit = (count, bytes) => {
+    for (let i = 0; i < count; i++) queue.submit({ namespace: "/a", emit: { target, event: { args: "x".repeat(bytes) } } }, "ordered");
+  };
+  const collect = () => {
+    const messages = [];
+    queue.collect(messages);
+    return messages.map(({ operations }) => operations.operations.map(({ number }) => number));
+  };
+  submit(4, 7000);
+  submit(1, 300_000);
+  assert.deepEqual([collect(), Boolean(queue.repeatsLarge)], [[[1, 2, 3, 4, 5]], false]);
+  queue.lost();
+  assert.deepEqual([collect(), queue.repeatsLarge], [[[1, 2], [3, 4], [5]], true]);
+  queue.settle({ number: 5, done: {} });
+  submit(4, 7000);
+  assert.deepEqual([collect(), queue.repeatsLarge], [[[6, 7, 8, 9]], false]);
+});
+
+test("a silent stream lasts longer while a large event is repeated", async (t) => {
+  const server = createServer((socket) => socket.on("error", () => undefined).resume());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => server.close());
+  const pings = [];
+  for (const isSlow of [false, true]) {
+    const stream = new Stream({ url: new URL(`http://127.0.0.1:${server.address().port}`), access: {} }, () => undefined, () => isSlow);
+    stream.pinging.close();
+    await once(stream.session, "connect");
+    let count = 0;
+    for (; count < 100 && !stream.session.destroyed; count++) stream.ping();
+    pings.push([count, await stream.ended]);
+  }
+  assert.deepEqual(pings, [[8, "the node does not respond"], [41, "the node does not respond"]]);
+});

@@ -17,6 +17,8 @@ export interface Call {
 export interface LinkHandler {
   /** The link waits while this returns false. */
   isNeeded: () => boolean;
+  /** Whether the last stream may have ended only because a large message has delayed its pings. */
+  isSlow: () => boolean;
   hello: () => Hello;
   /** Learns why a stream has ended before its Welcome. Returns true if the next Hello avoids that reason. */
   rejected: (reason: string) => boolean;
@@ -85,7 +87,7 @@ export class Link {
         else if (message.welcome) this.begin(node, message.welcome);
         else this.handler.notified(message);
       }
-    });
+    }, () => this.welcome !== undefined && this.handler.isSlow());
     if (this.isBackground) stream.unref();
     stream.write([{ hello: this.handler.hello() }]);
     const reason = await stream.ended, wasWelcomed = this.welcome !== undefined;

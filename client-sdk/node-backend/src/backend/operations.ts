@@ -2,7 +2,7 @@ import { Progress } from "../progress.js";
 import type { FromBackend } from "../protocol/roomcast/v1/FromBackend.js";
 import type { Operation } from "../protocol/roomcast/v1/Operation.js";
 import type { Result__Output } from "../protocol/roomcast/v1/Result.js";
-import { describe, eventBytes, exceedsShare, PASSING, RETRY_PAUSE_MS, retryPause, type Rejection } from "../sending.js";
+import { describe, eventBytes, exceedsShare, PASSING, RETRY_PAUSE_MS, retryPause, SMALL_BATCH_BYTES, type Rejection } from "../sending.js";
 import { WaitReporter, type Wait } from "../waits.js";
 import { batches } from "./batches.js";
 import type { Link } from "./link.js";
@@ -87,6 +87,10 @@ export class Operations {
   private isUnsorted = false;
   private posted: Operation[] = [];
   private last = 0;
+  /** The last operation before the latest stream ended. */
+  private lastLost = 0;
+  /** The last repeated operation that does not fit into a small message. */
+  private lastLarge = 0;
   /** The offset of the last logged operation, by namespace. */
   readonly offsets = new Map<string, { number: number; offset: string }>();
   /** The registration in flight. Later operations wait for it, because their events may invite clients to a new namespace. */
@@ -105,6 +109,11 @@ export class Operations {
   get isDrained(): boolean {
     for (const { repeated } of this.lanes.values()) if (repeated) return false;
     return true;
+  }
+
+  /** Whether a large operation of an ended stream still has no result. */
+  get repeatsLarge(): boolean {
+    return this.pending.has(this.lastLarge);
   }
 
   /** Whether a namespace has used its share of `PENDING_MAX`. */
@@ -266,7 +275,7 @@ export class Operations {
   /** Call after a stream has ended. */
   lost(): void {
     this.fail(({ mode, isSent, operation }) => mode === "once" && (isSent || Boolean(operation.call)), "lost", "the node is gone");
-    [this.posted, this.unsent, this.registration] = [[], [], 0];
+    [this.posted, this.unsent, this.registration, this.lastLost] = [[], [], 0, this.last];
     for (const pending of this.pending.values()) pending.isSent = false;
     for (const lane of this.lanes.values()) {
       clearTimeout(lane.pause?.timer);
@@ -294,7 +303,10 @@ export class Operations {
       this.owesRetry = false;
     }
     if (this.pending.has(this.registration)) return;
-    for (const operations of batches(this.posted.splice(0).concat(this.takeUnsent()), bytesOf)) messages.push({ operations: { operations } });
+    const unsent = this.takeUnsent();
+    // On a slow link, pings wait for the backlog. Only the results of small messages then show in time that the node is alive.
+    const bytesMax = Number(unsent[0]?.number) <= this.lastLost ? SMALL_BATCH_BYTES : undefined;
+    for (const operations of batches(this.posted.splice(0).concat(unsent), bytesOf, bytesMax)) messages.push({ operations: { operations } });
   }
 
   private takeUnsent(): Operation[] {
@@ -310,6 +322,7 @@ export class Operations {
       pending.isSent = true;
       if (pending.mode !== "once") lane.inFlight++;
       if (operation.ask) lane.lastAsk = number;
+      if (number <= this.lastLost && !("register" in operation) && bytesOf(operation) > SMALL_BATCH_BYTES) this.lastLarge = number;
       taken.push(operation);
       if (!("register" in operation)) continue;
       this.registration = number;

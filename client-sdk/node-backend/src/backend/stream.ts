@@ -8,7 +8,7 @@ import { decode, encodeAll, HEADER_BYTES } from "./codec.js";
 
 const PING_MS = 500;
 /** A node that sends nothing for this many ping intervals counts as dead. A stall of this process counts as one. */
-const SILENT_PINGS_MAX = { connected: 7, connecting: 20 };
+const SILENT_PINGS_MAX = { connected: 7, connecting: 20, slow: 40 };
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /** Node.js counts unsent data against this limit, in megabytes. */
 const SESSION_MEMORY_MAX = 4096;
@@ -33,7 +33,12 @@ export class Stream {
   /** What the response's headers say against the version. It counts only if a node has sent them, and not a proxy. */
   private objection: string | undefined;
 
-  constructor({ address, url, access: { authorization, ca } }: Node, private readonly received: (messages: ToBackend__Output[]) => void) {
+  /** `isSlow` says whether a ping may have to wait for a large message on a slow link. */
+  constructor(
+    { address, url, access: { authorization, ca } }: Node,
+    private readonly received: (messages: ToBackend__Output[]) => void,
+    private readonly isSlow: () => boolean,
+  ) {
     const options = { ca, autoSelectFamily: true, maxSessionMemory: SESSION_MEMORY_MAX, settings: { initialWindowSize: WINDOW_BYTES } };
     const session = this.session = connect(url, options, () => {
       this.silentPings = 0;
@@ -83,7 +88,8 @@ export class Stream {
   }
 
   private ping(): void {
-    if (++this.silentPings > SILENT_PINGS_MAX[this.session.connecting ? "connecting" : "connected"]) this.close("the node does not respond");
+    const state = this.session.connecting ? "connecting" : this.isSlow() ? "slow" : "connected";
+    if (++this.silentPings > SILENT_PINGS_MAX[state]) this.close("the node does not respond");
     else if (this.silentPings === 2 && !this.session.destroyed) this.session.ping((error) => { if (!error) this.silentPings = 0; });
   }
 

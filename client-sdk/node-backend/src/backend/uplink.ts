@@ -59,6 +59,7 @@ export class Uplink {
     this.instance = randomBytes(12).toString("base64url");
     return new Link(this.options, {
       isNeeded: () => !this.namespaces.isEmpty || this.operations.size > 0,
+      isSlow: () => this.operations.repeatsLarge,
       hello: () => ({ ...this.namespaces.hello(), name: this.name, window: WINDOW, instance: this.instance, attempt: ++attempt }),
       rejected: (reason) => this.namespaces.dropForbidden(reason),
       welcomed: ({ limits }) => {
