@@ -241,7 +241,12 @@ async def test_tls_verifies_the_node(namespace: str, tmp_path: Path) -> None:
             await client.expect(1, 2)
         with pytest.raises(PublishError, match=r"^unavailable.*certificate verify failed"):
             Publisher(url, token=node.api_token).publish("room", "n")
-        with pytest.raises(PublishError, match=r"^unavailable.*may need TLS"):
-            Publisher(node.apis, token=node.api_token).publish("room", "n")
+        # The node does not read the body, so one attempt in 400 sees a reset instead of the TLS alert.
+        for _ in range(4):
+            with pytest.raises(PublishError) as failed:
+                Publisher(node.apis, token=node.api_token).publish("room", "n")
+            if failed.value.code != "unknown_outcome":
+                break
+        failed.match(r"^unavailable.*may need TLS")
         with pytest.raises(RoomcastError, match=r"^unavailable.*certificate verify failed"):
             await asyncio.wait_for(Listener(node, namespace, timeout=3600).__aenter__(), DEADLINE_S)
