@@ -17,6 +17,7 @@ use roomcast_platform::edge::is_planted;
 use roomcast_proto::peer as pb;
 use roomcast_types::ids::NodeId;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
 
 use super::dial::{connect_by, peer_client};
 use super::peers::Peers;
@@ -134,7 +135,7 @@ async fn search(
 
 /// Whether a node responds in time on a new connection.
 async fn responds(peers: &Peers, node: NodeId, detour: Option<Detour>, within: Duration) -> bool {
-    let address = peers.address(node);
+    let (address, is_direct) = (peers.address(node), detour.is_none());
     let Some(channel) = address.and_then(|it| connect_by(&it, &peers.tls, detour)) else {
         return false;
     };
@@ -144,7 +145,11 @@ async fn responds(peers: &Peers, node: NodeId, detour: Option<Detour>, within: D
         padding: vec![0; PADDING_BYTES * usize::from(!is_planted("link-check-is-small"))].into(),
     };
     let mut client = peer_client(channel);
-    matches!(timeout(within, client.contact(request)).await, Ok(Ok(_)))
+    match timeout(within, client.contact(request)).await {
+        // Another node or cluster is there, as after a restore. A detour would hide that forever.
+        Ok(Err(status)) => is_direct && status.code() == Code::FailedPrecondition,
+        response => response.is_ok(),
+    }
 }
 
 /// Sets a route, and logs a change.
