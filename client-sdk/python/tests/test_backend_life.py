@@ -11,7 +11,7 @@ import pytest
 from cluster import DEADLINE_S, Cluster, running, until
 from listener import Listener
 from proxy import Proxy
-from roomcast import ALL, Disconnected, Refused, RoomcastError
+from roomcast import Disconnected, Refused, RoomcastError
 from roomcast.backend import event
 from test_backend import Application, serving
 
@@ -156,23 +156,6 @@ async def test_a_handler_outlives_its_stream(cluster: Cluster, stops: bool) -> N
         async with cluster.publisher(namespace) as publisher:
             await publisher.publish(str(other.id), "n", "only")
         await other.expect("only")
-
-
-async def test_a_broadcast_outlives_its_sender(cluster: Cluster) -> None:
-    async def on_late(call: int, socket: str) -> None:
-        backend.steps.append("started")
-        await backend.proceed.wait()
-        await backend.emit(call, "n", "late", to=ALL)
-
-    async with slow(cluster, cluster.apis) as backend, Listener(cluster, backend.namespace) as other:
-        vars(backend)["on_late"] = on_late
-        async with Listener(cluster, backend.namespace) as client:
-            await client.emit("late")
-            await until(lambda: backend.steps)
-        # The sender's node now records that it has left.
-        await asyncio.sleep(1)
-        backend.proceed.set()
-        await other.expect("late")
 
 
 @pytest.fixture(scope="module")

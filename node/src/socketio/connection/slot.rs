@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::Future;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -482,13 +483,7 @@ impl Socket {
     }
 
     pub(crate) fn was_kicked(&self) -> bool {
-        let was_kicked = |slot: Arc<Slot>| {
-            matches!(
-                slot.inner.lock().ended,
-                Some(Disconnection::ByServer { reason: KICKED })
-            )
-        };
-        self.slot.upgrade().is_some_and(was_kicked)
+        self.connection.was_kicked.load(Relaxed)
     }
 
     /// Returns copies of the next queued packets, up to the first one that the slot handles itself.
@@ -551,6 +546,9 @@ impl DisconnectListener for Slot {
 /// Stops delivery and submits the disconnect. Does nothing for a socket that was taken over or lost
 /// its lease, because its session's fate has already been decided.
 fn stop(socket: &Socket, how: &Disconnection) {
+    if matches!(how, Disconnection::ByServer { reason: KICKED }) {
+        socket.connection.was_kicked.store(true, Relaxed);
+    }
     if !socket.local.is_stopped() {
         socket.local.stop();
         socket.group.disconnect(&socket.local, how);

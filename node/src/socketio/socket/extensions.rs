@@ -4,6 +4,7 @@
 
 use std::any::type_name;
 use std::fmt;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -64,6 +65,8 @@ pub(crate) struct ConnectionState {
     /// Set if the built-in handler enforces the policy's rules for rooms on the socket.
     pub(crate) policy: OnceLock<Arc<dyn TokenPolicy>>,
     pub(crate) move_notices: MoveNotices,
+    /// Whether the server has disconnected the socket. Its operations can outlast its slot.
+    pub(crate) was_kicked: AtomicBool,
     /// The application's values.
     pub(crate) extensions: Extensions,
 }
