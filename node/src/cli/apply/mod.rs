@@ -115,10 +115,17 @@ fn operator(node: &OperatorSettings) -> Result<Operator, ConfigErrors> {
 }
 
 async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<ExitCode, Failure> {
+    // A preview has a conflict only while the node loads another document.
+    let compare = async || match operator.preview(bundle).await {
+        Err(error @ DocumentError::Conflict(_)) => {
+            Err(DocumentError::Unavailable(error.to_string()))
+        }
+        preview => preview,
+    };
     loop {
         let deadline = Instant::now() + args.timeout;
         await_cluster(args, operator, deadline).await?;
-        let preview = match retry(deadline, async || operator.preview(bundle).await).await {
+        let preview = match retry(deadline, &compare).await {
             Err(DocumentError::Unavailable(reason)) => {
                 return Err(format!("nothing was changed: {reason}").into());
             }
@@ -141,7 +148,7 @@ async fn apply(args: &Args, operator: &Operator, bundle: &Bundle) -> Result<Exit
                 if !preview.has_document && bundle.mode() == Mode::Development => {}
             // A single node or a watcher has applied the same document at the same time.
             Err(DocumentError::Conflict(_))
-                if (operator.preview(bundle).await).is_ok_and(|now| now.is_unchanged) => {}
+                if (retry(deadline, &compare).await).is_ok_and(|now| now.is_unchanged) => {}
             Err(DocumentError::Unavailable(reason)) => {
                 let advice = "the outcome is unknown; repeat the command, which is safe";
                 return Err(format!("{advice}: {reason}").into());
