@@ -12,7 +12,7 @@ use crate::cluster::{CLIENTS, DISK_RESERVE_BYTES, Node};
 use crate::plan::{Action, Fault, Moment, Step};
 use crate::run::Run;
 use crate::world::disk::Trap;
-use crate::world::network::{self, NarrowLink, Partition};
+use crate::world::network::{self, Loss, Partition};
 use crate::world::process::End;
 use crate::world::{self, clock, fired, note, one_in, pick, random, random_ms};
 use crate::{checks, moments};
@@ -184,8 +184,8 @@ async fn break_link(run: &Run, node: &Rc<Node>, time: Duration) {
     let is_checked = checks::links::applies(run, node, time).await;
     let watch = is_checked.then(|| checks::links::watch(run, [from, to], is_narrow));
     let broken = async {
-        let _narrow = is_narrow.then(|| NarrowLink::new(directions.clone()));
-        let _partition = (!is_narrow).then(|| Partition::new(directions));
+        let loss = if is_narrow { Loss::Large } else { Loss::All };
+        let _partition = Partition::losing(loss, directions);
         sleep(time).await;
     };
     tokio::join!(broken, OptionFuture::from(watch));

@@ -28,10 +28,8 @@ const SMALL_PACKET_BYTES: usize = 1_400;
 #[derive(Default)]
 struct Network {
     hosts: BTreeSet<IpAddr>,
-    /// The number of faults that block each direction between two hosts.
-    blocked: BTreeMap<(IpAddr, IpAddr), u32>,
-    /// Like `blocked`, for the faults that lose only packets above [`SMALL_PACKET_BYTES`].
-    narrowed: BTreeMap<(IpAddr, IpAddr), u32>,
+    /// The number of faults with each loss in each direction between two hosts, if there are any.
+    losses: BTreeMap<(Loss, (IpAddr, IpAddr)), u32>,
     waiting_for_repair: Vec<Waker>,
     windows: BTreeMap<Direction, Window>,
 }
@@ -72,54 +70,42 @@ pub(crate) fn connection_count(from: IpAddr, to: IpAddr) -> usize {
     NETWORK.with_borrow(|network| network.windows.keys().filter(is_between).count())
 }
 
+/// The packets that a link loses.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Loss {
+    All,
+    /// Those above [`SMALL_PACKET_BYTES`]. A connection works until it sends one.
+    Large,
+}
+
 /// Holds back the data in these directions until it is dropped.
-pub(crate) struct Partition(Vec<(IpAddr, IpAddr)>);
+pub(crate) struct Partition(Loss, Vec<(IpAddr, IpAddr)>);
 
 impl Partition {
     pub(crate) fn new(directions: Vec<(IpAddr, IpAddr)>) -> Self {
+        Self::losing(Loss::All, directions)
+    }
+
+    pub(crate) fn losing(loss: Loss, directions: Vec<(IpAddr, IpAddr)>) -> Self {
         NETWORK.with_borrow_mut(|network| {
             for direction in &directions {
-                *network.blocked.entry(*direction).or_default() += 1;
+                *network.losses.entry((loss, *direction)).or_default() += 1;
             }
         });
-        Self(directions)
+        Self(loss, directions)
     }
 }
 
 impl Drop for Partition {
     fn drop(&mut self) {
         NETWORK.with_borrow_mut(|network| {
-            for direction in &self.0 {
-                *network.blocked.entry(*direction).or_default() -= 1;
+            for direction in &self.1 {
+                *network.losses.entry((self.0, *direction)).or_default() -= 1;
             }
-            network.waiting_for_repair.drain(..).for_each(Waker::wake);
-        });
-    }
-}
-
-/// Like [`Partition`], but a connection works until it sends a large packet.
-pub(crate) struct NarrowLink(Vec<(IpAddr, IpAddr)>);
-
-impl NarrowLink {
-    pub(crate) fn new(directions: Vec<(IpAddr, IpAddr)>) -> Self {
-        NETWORK.with_borrow_mut(|network| {
-            for direction in &directions {
-                *network.narrowed.entry(*direction).or_default() += 1;
-            }
-        });
-        Self(directions)
-    }
-}
-
-impl Drop for NarrowLink {
-    fn drop(&mut self) {
-        NETWORK.with_borrow_mut(|network| {
-            for direction in &self.0 {
-                *network.narrowed.entry(*direction).or_default() -= 1;
-            }
-            network.narrowed.retain(|_, faults| *faults > 0);
+            network.losses.retain(|_, faults| *faults > 0);
             for ((from, to), window) in &mut network.windows {
-                window.is_stuck &= network.narrowed.contains_key(&(from.ip(), to.ip()));
+                let hosts = (from.ip(), to.ip());
+                window.is_stuck &= network.losses.contains_key(&(Loss::Large, hosts));
             }
             network.waiting_for_repair.drain(..).for_each(Waker::wake);
         });
@@ -128,11 +114,7 @@ impl Drop for NarrowLink {
 
 fn poll_open(cx: &Context<'_>, from: IpAddr, to: IpAddr) -> Poll<()> {
     NETWORK.with_borrow_mut(|network| {
-        if network
-            .blocked
-            .get(&(from, to))
-            .is_none_or(|faults| *faults == 0)
-        {
+        if !network.losses.contains_key(&(Loss::All, (from, to))) {
             return Poll::Ready(());
         }
         network.waiting_for_repair.push(cx.waker().clone());
@@ -242,7 +224,8 @@ impl Stream {
             }
             window.unread_bytes += wanted.min(space);
             let hosts = (self.local.ip(), self.remote.ip());
-            window.is_stuck |= wanted > SMALL_PACKET_BYTES && network.narrowed.contains_key(&hosts);
+            window.is_stuck |=
+                wanted > SMALL_PACKET_BYTES && network.losses.contains_key(&(Loss::Large, hosts));
             Poll::Ready(wanted.min(space))
         })
     }
