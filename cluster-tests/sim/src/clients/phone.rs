@@ -39,6 +39,8 @@ struct Phone {
     pid: Value,
     /// The number of restores before the last join.
     era: u32,
+    /// The newest entry that was acknowledged before the last join was sent.
+    before_join: u64,
 }
 
 pub(super) async fn run(run: &'static Run, book: usize) {
@@ -49,6 +51,7 @@ pub(super) async fn run(run: &'static Run, book: usize) {
         session: None,
         pid: Value::Null,
         era: 0,
+        before_join: 0,
     };
     while run.clients.phase.get() != Phase::Leaving {
         let transports = [
@@ -137,6 +140,7 @@ impl Phone {
             return;
         }
         (self.pid, self.session) = (packet.data[1]["pid"].clone(), None);
+        self.before_join = self.book().newest_acknowledged;
         let arguments = [json!(PHONE_ROOMS), json!({ "after": self.offset })];
         link.send(wire::event(&self.book().namespace, Some(1), "join", &arguments).0);
     }
@@ -185,11 +189,14 @@ impl Phone {
                 .expect("a stretch is open")
                 .through = asked;
         }
-        // An incomplete join promises nothing for the events that it replays.
+        // An incomplete join promises nothing for the events that it replays. They begin after
+        // `asked`, or after the newest hidden event of one room while another room hides more.
+        let is_past = start.index <= self.before_join;
+        let has_replay = Some(start) == asked || (Some(start) > asked && is_past);
         let after = if is_complete {
             asked
         } else {
-            Some(start).filter(|_| Some(start) != asked)
+            Some(start).filter(|_| !has_replay)
         };
         if let Some(after) = after.filter(|_| !(is_open && is_complete)) {
             book.stretches.push(Stretch {
