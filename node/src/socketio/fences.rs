@@ -13,6 +13,7 @@ use roomcast_proto::command::{ChangeFences, Offset};
 use roomcast_state::queries::FenceStatus;
 use roomcast_state::{FENCE_PATTERNS_MAX, Fence, Fences, is_namespace_pattern};
 use roomcast_types::limits;
+use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -94,7 +95,7 @@ impl Io {
 
     /// Keeps the leaving namespaces in this cell.
     pub(crate) async fn abandon_split(&self) -> Result<(), Refusal> {
-        let groups = self.changeable_fences().await?;
+        let (_turn, groups) = self.changeable_fences().await?;
         // A group that an interrupted `begin_split` has not reached still has the previous release.
         let changes = groups.iter().enumerate().map(|(group, fences)| {
             (group == 0 || !fences.is_released()).then(|| change(Action::AbandonSplit))
@@ -107,7 +108,7 @@ impl Io {
         let changes: Option<Vec<_>> = ticket.split('-').map(release_of).collect();
         let changes = changes
             .ok_or_else(|| Refusal::invalid("ticket must be the `ticket` of the new cell"))?;
-        let groups = self.changeable_fences().await?;
+        let (_turn, groups) = self.changeable_fences().await?;
         let mut pairs = self.cluster.groups().iter().zip(&changes);
         let is_copy = pairs.all(|(group, change)| {
             let Offset { epoch, index, .. } = change.copied.unwrap_or_default();
@@ -125,7 +126,7 @@ impl Io {
 
     /// Takes over the arriving namespaces, after the old cell has released them.
     pub(crate) async fn accept_split(&self, receipt: &str) -> Result<(), Refusal> {
-        let groups = self.changeable_fences().await?;
+        let (_turn, groups) = self.changeable_fences().await?;
         if self
             .ticket(&groups)
             .is_none_or(|it| receipt_for(&it) != receipt)
@@ -139,6 +140,7 @@ impl Io {
     }
 
     pub(crate) async fn fences(&self) -> Result<FenceReport, Refusal> {
+        let _turn = self.cluster.listing_fences.lock().await;
         let (groups, pending) = self.read_fences().await?;
         let patterns: BTreeSet<String> = groups.iter().flat_map(Fences::patterns).collect();
         let rule = |pattern: String| {
@@ -167,7 +169,7 @@ impl Io {
 
     async fn change_selected(&self, action: Action, patterns: &[String]) -> Result<(), Refusal> {
         let patterns = parse_patterns(patterns)?;
-        let groups = self.changeable_fences().await?;
+        let (_turn, groups) = self.changeable_fences().await?;
         let is_split = action == Action::BeginSplit;
         let is_half_released = groups[0].is_released() && has(&groups, Fence::Leaving);
         if is_split && (is_half_released || has(&groups, Fence::Arriving)) {
@@ -240,7 +242,8 @@ impl Io {
         Some(parts.collect::<Option<Vec<_>>>()?.join("-"))
     }
 
-    async fn changeable_fences(&self) -> Result<Vec<Fences>, Refusal> {
+    /// Returns each group's fences after this node's earlier changes. The guard delays later ones.
+    async fn changeable_fences(&self) -> Result<(MutexGuard<'_, ()>, Vec<Fences>), Refusal> {
         // Another node may just have acknowledged a change. Apply rejects an empty change, and this
         // node is up to date when it sees that.
         let barriers = self
@@ -255,7 +258,9 @@ impl Io {
         {
             return Err(OperationError::Unavailable.into());
         }
-        Ok(self.read_fences().await?.0)
+        // The barriers come first, so that requests without a quorum fail together.
+        let turn = self.cluster.changing_fences.lock().await;
+        Ok((turn, self.read_fences().await?.0))
     }
 
     /// Returns each group's fences, and the number of namespaces with unfinished work.

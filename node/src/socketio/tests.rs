@@ -129,6 +129,17 @@ async fn history_is_unavailable_while_its_namespace_moves_but_not_while_it_is_cl
 }
 
 #[tokio::test]
+async fn concurrent_changes_of_fences_take_turns_instead_of_conflicting() {
+    let node = Node::start_with_groups(Namespaces::closed(), 4).await;
+    let io = Io::new(Arc::clone(&node.cluster), "/".into());
+    let names = Vec::from_iter((0..200).map(|number| [format!("/customer-{number}-*")]));
+    let changes = names.iter().map(|name| io.close_namespaces(name));
+    futures_util::future::try_join_all(changes).await.unwrap();
+    assert_eq!(io.fences().await.unwrap().rules.len(), names.len());
+    node.end().await;
+}
+
+#[tokio::test]
 async fn a_volatile_flood_of_one_user_does_not_displace_other_events() {
     let script = Script::new();
     let node = script.node().await;

@@ -66,6 +66,10 @@ pub struct ClusterParts {
     digests: Digests,
     /// Held while a preview scans the events.
     scanning: Arc<tokio::sync::Mutex<()>>,
+    /// Held while a change has a copy of all groups' fences, which can take many megabytes.
+    pub changing_fences: tokio::sync::Mutex<()>,
+    /// The same for a listing. Customers may list fences, and must not delay an operator's change.
+    pub listing_fences: tokio::sync::Mutex<()>,
     peers: Arc<PeerDispatcher>,
     /// One slot per consumer of a namespace's event stream.
     stream_slots: Arc<Limiter<NamespaceKey>>,

@@ -143,6 +143,8 @@ impl Cluster {
         let parts = Opaque::new(ClusterParts {
             digests: Digests::new(local.groups.len()),
             scanning: Arc::default(),
+            changing_fences: tokio::sync::Mutex::default(),
+            listing_fences: tokio::sync::Mutex::default(),
             relay: Relay::new(local.consensus.clone()),
             membership: MembershipChanger::new(Arc::clone(&local), start.entropy.clone()),
             local,
