@@ -140,7 +140,7 @@ impl Io {
     }
 
     pub(crate) async fn fences(&self) -> Result<FenceReport, Refusal> {
-        let _turn = self.cluster.listing_fences.lock().await;
+        let _turn = self.cluster.fence_turns.listing.lock().await;
         let (groups, pending) = self.read_fences().await?;
         let patterns: BTreeSet<String> = groups.iter().flat_map(Fences::patterns).collect();
         let rule = |pattern: String| {
@@ -259,7 +259,7 @@ impl Io {
             return Err(OperationError::Unavailable.into());
         }
         // The barriers come first, so that requests without a quorum fail together.
-        let turn = self.cluster.changing_fences.lock().await;
+        let turn = self.cluster.fence_turns.change.lock().await;
         Ok((turn, self.read_fences().await?.0))
     }
 

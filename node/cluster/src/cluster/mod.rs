@@ -66,10 +66,8 @@ pub struct ClusterParts {
     digests: Digests,
     /// Held while a preview scans the events.
     scanning: Arc<tokio::sync::Mutex<()>>,
-    /// Held while a change has a copy of all groups' fences, which can take many megabytes.
-    pub changing_fences: tokio::sync::Mutex<()>,
-    /// The same for a listing. Customers may list fences, and must not delay an operator's change.
-    pub listing_fences: tokio::sync::Mutex<()>,
+    /// Lets few requests copy the fences at once.
+    pub fence_turns: FenceTurns,
     peers: Arc<PeerDispatcher>,
     /// One slot per consumer of a namespace's event stream.
     stream_slots: Arc<Limiter<NamespaceKey>>,
@@ -80,6 +78,15 @@ pub struct ClusterParts {
     leaders: Arc<LeaderBalancer>,
     pinned: PinnedStates,
     pub membership: MembershipChanger,
+}
+
+/// Held while a request has a copy of all groups' fences, which can take many megabytes.
+#[derive(Debug, Default)]
+pub struct FenceTurns {
+    /// For an operator's change.
+    pub change: tokio::sync::Mutex<()>,
+    /// For a listing. Customers may list fences, and must not delay a change.
+    pub listing: tokio::sync::Mutex<()>,
 }
 
 impl Deref for Cluster {

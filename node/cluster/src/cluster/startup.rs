@@ -18,7 +18,7 @@ use roomcast_types::limits;
 use tokio::sync::mpsc;
 
 use super::dispatcher::PeerDispatcher;
-use super::{Cluster, ClusterParts};
+use super::{Cluster, ClusterParts, FenceTurns};
 use crate::fanout::ack_memory::AckPools;
 use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
@@ -93,8 +93,7 @@ impl Cluster {
     }
 
     async fn start_parts(start: Startup) -> Result<Arc<Self>, StartError> {
-        let is_gateway = start.consensus.is_gateway;
-        let peers = Arc::new(PeerDispatcher::default());
+        let (is_gateway, peers) = (start.consensus.is_gateway, Arc::default());
         let (created, memory) = (Mutex::new(Vec::new()), Arc::clone(&start.memory));
         let window = Window::new(&start.consensus.timings, memory.log_queue_bytes() / 2);
         let budget = UpdateBudget::new(memory.gateway_update_bytes());
@@ -143,8 +142,7 @@ impl Cluster {
         let parts = Opaque::new(ClusterParts {
             digests: Digests::new(local.groups.len()),
             scanning: Arc::default(),
-            changing_fences: tokio::sync::Mutex::default(),
-            listing_fences: tokio::sync::Mutex::default(),
+            fence_turns: FenceTurns::default(),
             relay: Relay::new(local.consensus.clone()),
             membership: MembershipChanger::new(Arc::clone(&local), start.entropy.clone()),
             local,
