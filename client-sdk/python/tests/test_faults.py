@@ -16,6 +16,7 @@ from cluster import Cluster, until
 from listener import Listener
 from proxy import Proxy
 from roomcast import AsyncPublisher, Event, FileStore, Publisher
+from test_batches import in_log_order
 
 ROOMS = ["room-a", "room-b", "room-c"]
 SEEDS = range(int(os.environ.get("SEEDS") or 4))
@@ -38,15 +39,18 @@ async def test_kills_and_drains_lose_nothing(
             await stack.enter_async_context(client)
             await client.join("room")
             client.gaps.clear()
-        count, running = 0, asyncio.create_task(faults())
+        sent, running = list[int](), asyncio.create_task(faults())
         while not running.done():
+            count = len(sent)
             await publisher.publish("room", "n", count)
             await asyncio.to_thread(blocking.publish, "room", "n", count + 1)
             await clients[-1].publish("room", "n", count + 2)
-            count += 3
+            burst = range(count + 3, count + 15)
+            batched = await asyncio.gather(*(publisher.publish("room", "n", number) for number in burst))
+            sent += [count, count + 1, count + 2, *in_log_order(burst, batched)]
         await running
         for client in clients:
-            await client.expect(*range(count))
+            await client.expect(*sent)
             assert client.gaps == []
 
 

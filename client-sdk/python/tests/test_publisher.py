@@ -116,16 +116,22 @@ def test_a_publish_blocks_no_other_greenlet(cluster: Cluster, namespace: str) ->
 async def http_node(respond: Callable[[Any], Awaitable[str | dict[str, Any] | None]]) -> AsyncIterator[str]:
     """Yields the address. `respond` takes a publish, and returns an error, its code, or None."""
 
-    async def publish(request: web.Request) -> web.Response:
-        body: object = {"ok": True, "offset": "e.1.0", "duplicate": False}
-        if error := await respond(await request.json()):
+    async def outcome(publish: object) -> dict[str, object]:
+        if error := await respond(publish):
             fields = {"code": error} if isinstance(error, str) else error
-            body = {"ok": False, "error": {"message": "failed", **fields}}
-        return web.json_response(body, status=503 if error else 200, headers={HEADER: NEEDED})
+            return {"ok": False, "error": {"message": "failed", **fields}}
+        return {"ok": True, "offset": "e.1.0", "duplicate": False}
 
-    node = SimpleNamespace(
-        attach=lambda app: app.router.add_post("/v1/publish", publish), shutdown=lambda: asyncio.sleep(0)
-    )
+    async def publish(request: web.Request) -> web.Response:
+        body = await outcome(await request.json())
+        return web.json_response(body, status=200 if body["ok"] else 503, headers={HEADER: NEEDED})
+
+    async def batch(request: web.Request) -> web.Response:
+        outcomes = await asyncio.gather(*map(outcome, (await request.json())["publishes"]))
+        return web.json_response({"ok": True, "outcomes": outcomes}, headers={HEADER: NEEDED})
+
+    routes = [web.post("/v1/publish", publish), web.post("/v1/publish-batch", batch)]
+    node = SimpleNamespace(attach=lambda app: app.add_routes(routes), shutdown=lambda: asyncio.sleep(0))
     async with serving(node) as url:
         yield url.removeprefix("http://")
 

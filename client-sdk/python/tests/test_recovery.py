@@ -118,8 +118,9 @@ async def test_a_manager(world: World, cluster: Cluster, options: Options) -> No
     assert peer.events == [("n", number) for number in sorted(codes)]
 
 
+@pytest.mark.parametrize("size", [5000, 3000], ids=["alone", "in batches"])
 async def test_a_backlog_of_publishes_does_not_serve_those_that_are_about_to_expire(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
     """Each publish that gets a connection has time for its response. The others fail unsent."""
     requests: list[object] = []
@@ -130,7 +131,7 @@ async def test_a_backlog_of_publishes_does_not_serve_those_that_are_about_to_exp
 
     monkeypatch.setattr(_pool, "CONNECTIONS_MAX", 1)
     async with http_node(respond) as node, AsyncPublisher(node, timeout=4) as publisher:
-        calls = (publisher.publish("room", "n") for _ in range(20))
+        calls = (publisher.publish("room", "n", "x" * size) for _ in range(100))
         codes = [getattr(each, "code", None) for each in await asyncio.gather(*calls, return_exceptions=True)]
     assert (set(codes), codes.count(None)) == ({None, "unavailable"}, len(requests))
 

@@ -113,26 +113,18 @@ class Pool:
     async def run_in_thread(self, attempt: Callable[[], _Result], size: int, wait_s: float) -> _Result:
         """Like `run`. An executor would reject all attempts after the main thread has returned."""
         job: Future[_Result] = Future()
-        result = asyncio.wrap_future(job)
         attempt = partial(self._window.run, attempt, size, time.monotonic() + wait_s)
-        self._submit(partial(_complete, job, attempt))
-        try:
-            await asyncio.wait([result], timeout=wait_s)
-            if job.cancel():
-                raise Busy
-            return await result
-        finally:
-            job.cancel()
-            result.cancel()
+        self.submit(partial(_complete, job, attempt))
+        return await outcome(job, wait_s)
 
-    def post(self, node: str, body: bytes, headers: dict[str, str], timeout: float) -> Any:
-        """Returns the JSON of a successful publish, or raises `RoomcastError`."""
+    def post(self, node: str, body: bytes, path: str, headers: dict[str, str], timeout: float) -> Any:
+        """Returns the JSON of a successful request, or raises `RoomcastError`."""
         opened = self._take(node) or _http.connect(node, self._endpoints.tls, timeout)
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(opened.close)
             try:
                 opened.sock.settimeout(timeout)
-                _http.post(opened, "/v1/publish", body, headers)
+                _http.post(opened, path, body, headers)
                 result = _http.result(opened, self._endpoints, node)
             except (OSError, http.client.HTTPException) as error:
                 # The idle connections may lead to the same hung node.
@@ -164,7 +156,8 @@ class Pool:
                 opened.close()
         return None
 
-    def _submit(self, job: Callable[[], None]) -> None:
+    def submit(self, job: Callable[[], None]) -> None:
+        """Runs a job in one of the pool's threads."""
         with self._lock:
             self._jobs.append(job)
             if self._threads == CONNECTIONS_MAX:
@@ -184,6 +177,19 @@ class Pool:
                     return
                 job = self._jobs.popleft()
             job()
+
+
+async def outcome(job: Future[_Result], wait_s: float) -> _Result:
+    """Withdraws the job and raises `Busy`, unless the job starts in time."""
+    result = asyncio.wrap_future(job)
+    try:
+        await asyncio.wait([result], timeout=wait_s)
+        if job.cancel():
+            raise Busy
+        return await result
+    finally:
+        job.cancel()
+        result.cancel()
 
 
 def _complete(job: Future[_Result], attempt: Callable[[], _Result]) -> None:

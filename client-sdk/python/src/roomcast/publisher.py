@@ -10,9 +10,10 @@ import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Self
+from typing import Any, Self
 
 from . import _checks, _http, _outage, _payload, _retry
+from ._batches import PUBLISH_BYTES_MAX, Batches, Outcome
 from ._checks import Name, Names
 from ._endpoints import ApiToken, Endpoints, Tls
 from ._pool import Busy, Pool, owner
@@ -35,7 +36,7 @@ class _Attempts:
         self.delay = 0.0
         """The pause before the next attempt."""
         self.size = len(body)
-        self._body = body
+        self.body = body
         self._key = key
         self._version = endpoints.version
         if len(body) > _http.BODY_BYTES_MAX:
@@ -63,14 +64,20 @@ class _Attempts:
         left = max(self._failures.deadline - time.monotonic(), self._attempt_min)
         return left - min(self._attempt_timeout, left / 2)
 
+    def begin(self, node: str) -> float:
+        """Returns the timeout of an attempt that starts now."""
+        self.node, self._attempt_at = node, time.monotonic()
+        return min(self._attempt_timeout, max(self._failures.deadline - self._attempt_at, self._attempt_min))
+
     def send(self, pool: Pool, node: str, headers: dict[str, str]) -> Published:
         """A retry states its age, so that a node that may have forgotten the key publishes no duplicate."""
-        self.node, self._attempt_at, body = node, time.monotonic(), self._body
+        timeout, body = self.begin(node), self.body
         if self._uncertain_since is not None:
             age_ms = max(1, math.ceil((self._attempt_at - self._uncertain_since) * 1000))
             body = b'{"age_ms":%d,%b' % (age_ms, body[1:])
-        left = max(self._failures.deadline - self._attempt_at, self._attempt_min)
-        result = pool.post(node, body, headers, min(self._attempt_timeout, left))
+        return self.published(pool.post(node, body, "/v1/publish", headers, timeout))
+
+    def published(self, result: Any) -> Published:
         self._breaker.responded()
         return Published(result["offset"], result.get("duplicate", False))
 
@@ -127,6 +134,58 @@ def _may_depend_on_node(error: RoomcastError) -> bool:
     return error.code in _retry.TEMPORARY or error.code == "internal" or isinstance(error, _http.NotFromNode)
 
 
+class _Sender:
+    """Sends attempts to one node, until that node fails. An attempt chooses its node when it starts."""
+
+    def __init__(self, nodes: list[str]) -> None:
+        self._nodes, self._node = nodes, random.choice(nodes)
+
+    def send(self, pool: Pool, attempts: _Attempts, headers: dict[str, str]) -> Published:
+        with self._current() as node:
+            return attempts.send(pool, node, headers)
+
+    def send_batch(self, pool: Pool, batch: list[_Attempts], headers: dict[str, str]) -> list[Outcome]:
+        """Sends first attempts. A rejection may be due to another event, so its events are sent alone."""
+        size, wait_s = sum(each.size for each in batch), batch[0].wait_s()
+        if len(batch) == 1:
+            return [pool.run(partial(self.send, pool, batch[0], headers), size, wait_s)]
+        try:
+            results = pool.run(partial(self._post_batch, pool, batch, headers), size, wait_s)
+        except RoomcastError as error:
+            is_own = _may_be_applied(error.code) or (
+                error.code == "unavailable" and not isinstance(error, Busy)
+            )
+            return [error if is_own else None] * len(batch)
+        return [_outcome(each, result) for each, result in zip(batch, results, strict=True)]
+
+    def _post_batch(self, pool: Pool, batch: list[_Attempts], headers: dict[str, str]) -> Any:
+        body = b'{"publishes":[%b]}' % b",".join(each.body for each in batch)
+        with self._current() as node:
+            timeout = min(each.begin(node) for each in batch)
+            return pool.post(node, body, "/v1/publish-batch", headers, timeout)["outcomes"]
+
+    @contextlib.contextmanager
+    def _current(self) -> Iterator[str]:
+        node, nodes = self._node, self._nodes
+        try:
+            yield node
+        except RoomcastError as error:
+            if self._node == node and _may_depend_on_node(error):
+                self._node = nodes[(nodes.index(node) + 1) % len(nodes)]
+            raise
+
+
+def _may_be_applied(code: str) -> bool:
+    return code in _retry.OUTCOME_UNKNOWN or code == "internal"
+
+
+def _outcome(attempts: _Attempts, result: Any) -> Outcome:
+    if result["ok"]:
+        return attempts.published(result)
+    code, message = result["error"]["code"], result["error"]["message"]
+    return RoomcastError(code, message) if _may_be_applied(code) else None
+
+
 class _Base:
     def __init__(
         self,
@@ -161,8 +220,9 @@ class _Base:
         self._timeout = _outage.checked_timeout(timeout)
         self._attempt_timeout = _checks.positive("attempt_timeout", attempt_timeout)
         self._default = _checks.function("default", default)
-        self._node = random.choice(self._endpoints.nodes)
+        self._sender = _Sender(self._endpoints.nodes)
         self._pools: dict[tuple[int, int], Pool] = {}
+        self._batches: dict[Pool, Batches[_Attempts]] = {}
 
     @property
     def _pool(self) -> Pool:
@@ -187,17 +247,8 @@ class _Base:
         return _Attempts(body, key, self._endpoints, self._timeout, self._attempt_timeout)
 
     def _next(self, attempts: _Attempts) -> Callable[[], Published]:
-        """Reads the token in the caller's thread. The attempt chooses its node when it starts."""
-        return partial(self._send, attempts, self._pool, _http.headers(self._endpoints))
-
-    def _send(self, attempts: _Attempts, pool: Pool, headers: dict[str, str]) -> Published:
-        node, nodes = self._node, self._endpoints.nodes
-        try:
-            return attempts.send(pool, node, headers)
-        except RoomcastError as error:
-            if self._node == node and _may_depend_on_node(error):
-                self._node = nodes[(nodes.index(node) + 1) % len(nodes)]
-            raise
+        """Reads the token in the caller's thread."""
+        return partial(self._sender.send, self._pool, attempts, _http.headers(self._endpoints))
 
 
 class Publisher(_Base):
@@ -232,10 +283,20 @@ class AsyncPublisher(_Base):
     ) -> Published:
         """Publishes the event once, or raises `PublishError`. The default key is random."""
         attempts = self._attempts(rooms, event, args, exclude, key)
+        if attempts.size <= PUBLISH_BYTES_MAX:
+            with attempts.judged():
+                if published := await self._in_batch(attempts):
+                    return published
         while True:
+            await asyncio.sleep(attempts.delay)
             with attempts.judged():
                 return await self._pool.run_in_thread(self._next(attempts), attempts.size, attempts.wait_s())
-            await asyncio.sleep(attempts.delay)
+
+    async def _in_batch(self, attempts: _Attempts) -> Published | None:
+        if (pool := self._pool) not in self._batches:
+            self._batches.setdefault(pool, Batches(pool, self._sender.send_batch))
+        headers = _http.headers(self._endpoints)
+        return await self._batches[pool].run(attempts, headers, attempts.size, attempts.wait_s())
 
     async def close(self) -> None:
         """Closes the idle connections. Running and later publishes still work."""
