@@ -281,3 +281,30 @@ async fn fences_and_purges_survive_a_crash_and_reach_a_gateway_that_starts_later
     publish(cluster.addrs[GATEWAY], "/org-closed", "b").await;
     expect_history(admin, "/org-closed", &["a", "b"]).await;
 }
+
+#[tokio::test]
+async fn a_gateway_counts_the_memory_of_its_fences_and_changes_them_without_a_query() {
+    let spec = ClusterSpec::new(3).gateways(1);
+    let cluster = Cluster::start(&spec).await.unwrap();
+    let gateway = cluster.addrs[GATEWAY];
+    let read = async |name: &str, label: &str| {
+        let metrics = http::get(gateway.api, "/metrics").await.unwrap().body;
+        http::metric(&metrics, name, &[label])
+    };
+    let queries = async || read("roomcast_gateway_queries_total", r#""done""#).await;
+    let names = Vec::from_iter((0..1000).map(|number| format!("/{number:0>200}")));
+    for (path, is_counted) in [
+        ("/v1/close-namespaces", true),
+        ("/v1/open-namespaces", false),
+    ] {
+        let before = queries().await;
+        let (status, response) = post(gateway, path, json!({ "namespaces": names })).await;
+        assert_eq!((status, queries().await), (200, before), "{response}");
+        let counted = || async {
+            let bytes = read("roomcast_resource_bytes", r#""connections""#).await;
+            // The names have 200 kB. The pool also counts 40 KiB for each API connection.
+            ensure((bytes > 200_000.0) == is_counted, bytes)
+        };
+        eventually(SOON, POLL, counted).await;
+    }
+}

@@ -16,6 +16,7 @@ use openraft::storage::Snapshot;
 use openraft::{Instant as _, Raft, ServerState};
 use parking_lot::Mutex;
 use roomcast_platform::files::DirectoryWrites;
+use roomcast_platform::limiter::Limiter;
 use roomcast_platform::{edge, probe};
 use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_wal::{Space, Wal};
@@ -56,6 +57,8 @@ pub(crate) struct RaftGroup {
     pub(crate) raft: Raft<TypeConfig, Machine>,
     pub(super) state: Arc<dyn StateMachine>,
     pub(super) log: LogStore,
+    /// The node's threads for reads of events.
+    disk_reads: Arc<Limiter<str>>,
     /// Detects that this node's state has diverged from the other nodes'.
     pub(crate) divergence: Arc<Divergence>,
     /// The log of all groups, used to check the free disk space.
@@ -160,6 +163,7 @@ impl RaftGroup {
             transfers,
             purge_as_leader: AtomicU64::new(0),
             log,
+            disk_reads: peers.memory.disk_reads.clone(),
             applied: divergence.applied.clone(),
             divergence,
             wal: wal.clone(),
@@ -239,35 +243,43 @@ impl RaftGroup {
         if indexes.iter().any(|&index| index > settled) {
             return Err(ReadError::Hole { first: applied + 1 });
         }
-        let (log, indexes) = (self.log.clone(), indexes.to_vec());
-        match edge::spawn_blocking(move || log.commands(&indexes)).await {
-            Ok(read) => read,
-            Err(e) => Err(ReadError::Io(io::Error::other(e))),
-        }
+        let read = self.read_log(indexes.to_vec(), LogStore::commands);
+        read.await?
     }
 
     /// Reads those of the commands that this node has; see [`LogStore::present_commands`].
     pub(crate) async fn read_some(
         &self,
-        indexes: Vec<u64>,
+        mut indexes: Vec<u64>,
         bytes_max: usize,
     ) -> io::Result<(Vec<LogEntry>, usize)> {
-        let (applied, log) = (self.applied(), self.log.clone());
         // Another leader may still replace an entry that is not applied.
-        let settled = log.settled(applied);
+        let settled = self.log.settled(self.applied());
         let end = indexes.iter().position(|&index| index > settled);
-        let known = end.unwrap_or(indexes.len());
-        let count = indexes.len();
-        let is_cached = log.are_cached(&indexes[..known]);
-        let read = move || {
-            let (found, looked_at) = log.present_commands(&indexes[..known], bytes_max)?;
-            let looked_at = if looked_at == known { count } else { looked_at };
-            Ok((found, looked_at))
-        };
-        match is_cached {
-            true => read(),
-            false => blocking(read).await,
+        let (count, known) = (indexes.len(), end.unwrap_or(indexes.len()));
+        indexes.truncate(known);
+        let read = self.read_log(indexes, move |log, it| log.present_commands(it, bytes_max));
+        let (found, looked_at) = read.await??;
+        Ok((found, if looked_at == known { count } else { looked_at }))
+    }
+
+    /// Runs a read of these entries, on one of the node's few threads unless they are cached.
+    async fn read_log<T: Send + 'static>(
+        &self,
+        indexes: Vec<u64>,
+        read: impl FnOnce(&LogStore, &[u64]) -> T + Send + 'static,
+    ) -> io::Result<T> {
+        if self.log.are_cached(&indexes) {
+            return Ok(read(&self.log, &indexes));
         }
+        let (log, owner) = (self.log.clone(), format!("group {}", self.id));
+        let thread = self.disk_reads.reserve(&owner, 1).await;
+        let read = move || {
+            // The read goes on if its caller is cancelled, so the read holds the permit.
+            let _thread = thread;
+            Ok(read(&log, &indexes))
+        };
+        blocking(read).await
     }
 
     /// Returns the indexes whose entries are not in this node's log.

@@ -57,8 +57,6 @@ pub(crate) struct Diagnostics {
     profile: Arc<Mutex<Profile>>,
     /// The last known profiles of the other nodes.
     others: Mutex<BTreeMap<NodeId, Profile>>,
-    /// Held while a listing has the usage of all namespaces, which can take many megabytes.
-    listing: tokio::sync::Mutex<()>,
     started: Instant,
 }
 
@@ -84,7 +82,6 @@ impl Diagnostics {
             node,
             metrics,
             cluster: Late::new(),
-            listing: tokio::sync::Mutex::default(),
             documents: Late::new(),
             local: Mutex::default(),
             refresh: Late::new(),
@@ -367,7 +364,6 @@ impl Diagnostics {
         &self,
         query: &NamespaceQuery,
     ) -> Result<NamespaceList, Refusal> {
-        let _turn = self.listing.lock().await;
         namespaces::list(self.cluster.get().map(|it| &**it), query).await
     }
 

@@ -9,7 +9,7 @@ use roomcast_types::ids::{GroupId, NodeId};
 use serde::Serialize;
 
 use crate::config::covers;
-use crate::socketio::{Code, Refusal};
+use crate::socketio::{Code, OperationError, Refusal};
 use crate::spelling;
 
 /// The usage of one namespace.
@@ -58,6 +58,8 @@ pub(crate) struct NamespaceQuery {
     /// The `next` of the previous page.
     pub(crate) after: Option<String>,
     pub(crate) limit: usize,
+    /// The name of the caller's token, if it is limited.
+    pub(crate) token: Option<String>,
 }
 
 type Measure = fn(&NamespaceStats) -> u64;
@@ -142,6 +144,8 @@ pub(super) async fn list(
     let Some(cluster) = cluster else {
         return query.page(Vec::new());
     };
+    let turn = cluster.listing_turn(query.token.as_deref()).await;
+    let _turn = turn.map_err(OperationError::from)?;
     let mut all = Vec::new();
     for group in cluster.groups() {
         let found = of_group(group, cluster.consensus().leader(group.id)).await;

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use roomcast_cluster::Group;
+use roomcast_platform::limiter::Permit;
 use roomcast_proto::command::change_fences::Action;
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{ChangeFences, Offset};
 use roomcast_state::queries::FenceStatus;
 use roomcast_state::{FENCE_PATTERNS_MAX, Fence, Fences, is_namespace_pattern};
 use roomcast_types::limits;
-use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -100,7 +100,8 @@ impl Io {
         let changes = groups.iter().enumerate().map(|(group, fences)| {
             (group == 0 || !fences.is_released()).then(|| change(Action::AbandonSplit))
         });
-        self.commit(&groups, changes.collect()).await
+        let changes = changes.collect();
+        self.commit(groups, changes).await
     }
 
     /// Gives the leaving namespaces to the cell that has issued the ticket. Returns a receipt.
@@ -119,7 +120,7 @@ impl Io {
                 "the new cell was not restored from a backup of this cell",
             ));
         }
-        self.commit(&groups, changes.into_iter().map(Some).collect())
+        self.commit(groups, changes.into_iter().map(Some).collect())
             .await?;
         Ok(receipt_for(ticket))
     }
@@ -135,12 +136,14 @@ impl Io {
                 "the receipt is not the response to this cell's ticket",
             ));
         }
-        self.commit(&groups, vec![Some(change(Action::Accept)); groups.len()])
-            .await
+        let changes = vec![Some(change(Action::Accept)); groups.len()];
+        self.commit(groups, changes).await
     }
 
-    pub(crate) async fn fences(&self) -> Result<FenceReport, Refusal> {
-        let _turn = self.cluster.fence_turns.listing.lock().await;
+    /// `token` is the name of the caller's token, if it is limited.
+    pub(crate) async fn fences(&self, token: Option<&str>) -> Result<FenceReport, Refusal> {
+        let turn = self.cluster.listing_turn(token).await;
+        let _turn = turn.map_err(OperationError::from)?;
         let (groups, pending) = self.read_fences().await?;
         let patterns: BTreeSet<String> = groups.iter().flat_map(Fences::patterns).collect();
         let rule = |pattern: String| {
@@ -191,17 +194,18 @@ impl Io {
                 of_group.namespaces.push(pattern.clone());
             }
         }
-        self.commit(&groups, changes).await
+        self.commit(groups, changes).await
     }
 
     /// Checks each group's change, and then applies the changes in order. Group 0 therefore decides
     /// between the steps of a split that race with each other.
     async fn commit(
         &self,
-        groups: &[Fences],
+        groups: Vec<Fences>,
         changes: Vec<Option<ChangeFences>>,
     ) -> Result<(), Refusal> {
-        for (fences, change) in groups.iter().zip(&changes) {
+        // The loop drops the fences, because a gateway receives a whole new copy with each change.
+        for (fences, change) in groups.into_iter().zip(&changes) {
             let checked = (change.as_ref()).map_or(Ok(()), |it| fences.check(it));
             checked.map_err(|error| conflict(error.to_string()))?;
         }
@@ -242,8 +246,8 @@ impl Io {
         Some(parts.collect::<Option<Vec<_>>>()?.join("-"))
     }
 
-    /// Returns each group's fences after this node's earlier changes. The guard delays later ones.
-    async fn changeable_fences(&self) -> Result<(MutexGuard<'_, ()>, Vec<Fences>), Refusal> {
+    /// Returns each group's fences after this node's earlier changes. The permit delays later ones.
+    async fn changeable_fences(&self) -> Result<(Permit<str>, Vec<Fences>), Refusal> {
         // Another node may just have acknowledged a change. Apply rejects an empty change, and this
         // node is up to date when it sees that.
         let barriers = self
@@ -259,8 +263,12 @@ impl Io {
             return Err(OperationError::Unavailable.into());
         }
         // The barriers come first, so that requests without a quorum fail together.
-        let turn = self.cluster.fence_turns.change.lock().await;
-        Ok((turn, self.read_fences().await?.0))
+        let turn = self.cluster.fence_changes.reserve("operators", 1).await;
+        let groups = self.cluster.groups();
+        if !groups.iter().all(|it| it.holds_lease()) {
+            return Err(OperationError::Unavailable.into());
+        }
+        Ok((turn, groups.iter().map(|it| it.fences()).collect()))
     }
 
     /// Returns each group's fences, and the number of namespaces with unfinished work.

@@ -135,7 +135,7 @@ async fn concurrent_changes_of_fences_take_turns_instead_of_conflicting() {
     let names = Vec::from_iter((0..200).map(|number| [format!("/customer-{number}-*")]));
     let changes = names.iter().map(|name| io.close_namespaces(name));
     futures_util::future::try_join_all(changes).await.unwrap();
-    assert_eq!(io.fences().await.unwrap().rules.len(), names.len());
+    assert_eq!(io.fences(None).await.unwrap().rules.len(), names.len());
     node.end().await;
 }
 

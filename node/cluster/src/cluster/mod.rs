@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use roomcast_engine::Engine;
 use roomcast_platform::edge;
-use roomcast_platform::limiter::{Limiter, NamespaceKey, Permit, User};
+use roomcast_platform::limiter::{ApiToken, Limiter, NamespaceKey, Permit, User};
 use roomcast_platform::memory::Memory;
 use roomcast_platform::opaque::Opaque;
 use roomcast_proto::command::Settings;
@@ -38,6 +38,7 @@ use crate::peers::gateways::GatewayDirectory;
 use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
+use crate::replica::remote::ReadFailure;
 use crate::settings::{SETTINGS, Setting, SettingInForce};
 use crate::socket::unlogged::UnloggedClass;
 use crate::tasks::acknowledge;
@@ -66,8 +67,9 @@ pub struct ClusterParts {
     digests: Digests,
     /// Held while a preview scans the events.
     scanning: Arc<tokio::sync::Mutex<()>>,
-    /// Lets few requests copy the fences at once.
-    pub fence_turns: FenceTurns,
+    listings: Arc<Limiter<ApiToken>>,
+    /// Lets this node change the fences for one request at a time.
+    pub fence_changes: Arc<Limiter<str>>,
     peers: Arc<PeerDispatcher>,
     /// One slot per consumer of a namespace's event stream.
     stream_slots: Arc<Limiter<NamespaceKey>>,
@@ -78,15 +80,6 @@ pub struct ClusterParts {
     leaders: Arc<LeaderBalancer>,
     pinned: PinnedStates,
     pub membership: MembershipChanger,
-}
-
-/// Held while a request has a copy of all groups' fences, which can take many megabytes.
-#[derive(Debug, Default)]
-pub struct FenceTurns {
-    /// For an operator's change.
-    pub change: tokio::sync::Mutex<()>,
-    /// For a listing. Customers may list fences, and must not delay a change.
-    pub listing: tokio::sync::Mutex<()>,
 }
 
 impl Deref for Cluster {
@@ -136,6 +129,17 @@ impl Cluster {
     /// If this node is a gateway, lacks a lease or times out.
     pub async fn confirm_settings(&self) -> Result<GraceSummary, CommandError> {
         grace::confirm(&self.local).await
+    }
+
+    /// Waits until a request may copy all namespaces or fences, which can take many megabytes.
+    /// `token` is the name of a limited token.
+    ///
+    /// # Errors
+    /// If other listings take too long.
+    pub async fn listing_turn(&self, token: Option<&str>) -> Result<Permit<ApiToken>, ReadFailure> {
+        let owner = ApiToken::new(token.unwrap_or_default());
+        let turn = tokio::time::timeout(limits::LISTING_WAIT_MAX, self.listings.reserve(&owner, 1));
+        turn.await.or(Err(ReadFailure::Overloaded))
     }
 
     /// The largest event size that any group accepts.

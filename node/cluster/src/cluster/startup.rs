@@ -18,7 +18,7 @@ use roomcast_types::limits;
 use tokio::sync::mpsc;
 
 use super::dispatcher::PeerDispatcher;
-use super::{Cluster, ClusterParts, FenceTurns};
+use super::{Cluster, ClusterParts};
 use crate::fanout::ack_memory::AckPools;
 use crate::fanout::expiries::Expiries;
 use crate::fanout::requests::Requests;
@@ -62,22 +62,40 @@ pub struct Startup {
     pub entropy: Entropy,
 }
 
-/// Creates a group's replica and the queue of its effects.
-fn new_replica(
-    group: GroupId,
+/// Creates the replicas of a node's groups, and keeps each with the queue of its effects.
+struct NewReplicas {
     is_gateway: bool,
-    memory: &Memory,
-    budget: &Arc<UpdateBudget>,
-    turn: &Arc<tokio::sync::Mutex<()>>,
+    memory: Arc<Memory>,
+    budget: Arc<UpdateBudget>,
+    restoring: Arc<tokio::sync::Mutex<()>>,
     loader: Option<Arc<dyn DocumentLoader>>,
-) -> (Arc<Replica>, mpsc::Receiver<Applied>) {
-    let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
-    let mut replica = Replica::new(group, effects).loading_with(loader.filter(|_| group == 0));
-    if is_gateway {
-        replica = replica.on_gateway(memory);
+    created: Mutex<Vec<(Arc<Replica>, mpsc::Receiver<Applied>)>>,
+}
+
+impl NewReplicas {
+    fn new(start: &Startup) -> Self {
+        Self {
+            is_gateway: start.consensus.is_gateway,
+            memory: Arc::clone(&start.memory),
+            budget: UpdateBudget::new(start.memory.gateway_update_bytes()),
+            restoring: Arc::default(),
+            loader: start.loader.clone(),
+            created: Mutex::default(),
+        }
     }
-    let replica = replica.within(budget).restoring_in(turn);
-    (Arc::new(replica.queuing(memory.effects_bytes())), applied)
+
+    fn create(&self, group: GroupId) -> Arc<dyn StateMachine> {
+        let (effects, applied) = mpsc::channel(limits::EFFECTS_MAX);
+        let loader = self.loader.clone().filter(|_| group == 0);
+        let mut replica = Replica::new(group, effects).loading_with(loader);
+        if self.is_gateway {
+            replica = replica.on_gateway(&self.memory);
+        }
+        let replica = replica.within(&self.budget).restoring_in(&self.restoring);
+        let replica = Arc::new(replica.queuing(self.memory.effects_bytes()));
+        self.created.lock().push((Arc::clone(&replica), applied));
+        replica
+    }
 }
 
 impl Cluster {
@@ -93,24 +111,16 @@ impl Cluster {
     }
 
     async fn start_parts(start: Startup) -> Result<Arc<Self>, StartError> {
-        let (is_gateway, peers) = (start.consensus.is_gateway, Arc::default());
-        let (created, memory) = (Mutex::new(Vec::new()), Arc::clone(&start.memory));
+        let (new_replicas, memory) = (NewReplicas::new(&start), Arc::clone(&start.memory));
         let window = Window::new(&start.consensus.timings, memory.log_queue_bytes() / 2);
-        let budget = UpdateBudget::new(memory.gateway_update_bytes());
-        let turn = Arc::new(tokio::sync::Mutex::new(()));
-        let machine = |group| {
-            let loader = start.loader.clone();
-            let (replica, applied) =
-                new_replica(group, is_gateway, &memory, &budget, &turn, loader);
-            created.lock().push((Arc::clone(&replica), applied));
-            replica as Arc<dyn StateMachine>
-        };
+        let machine = |group| new_replicas.create(group);
+        let peers = Arc::default();
         let handler: Arc<dyn PeerHandler> = Arc::<PeerDispatcher>::clone(&peers);
         let (config, peer, outside) = (start.consensus, start.peer, start.outside);
         let address = outside.advertised.first().cloned();
         let consensus =
             Consensus::start(start.memory, config, outside, peer, &machine, handler).await?;
-        let (created, node) = (created.into_inner(), consensus.node_id());
+        let (created, node) = (new_replicas.created.into_inner(), consensus.node_id());
         let replicas = Vec::from_iter(created.iter().map(|(replica, _)| Arc::clone(replica)));
         let gateways = GatewayDirectory(replicas.clone());
         consensus.peers().set_directory(Arc::new(gateways));
@@ -121,7 +131,9 @@ impl Cluster {
             expiries,
             supported_level: start.supported_level,
             node,
-            address: address.filter(|_| is_gateway).unwrap_or_default(),
+            address: address
+                .filter(|_| new_replicas.is_gateway)
+                .unwrap_or_default(),
             replicas: replicas.into(),
             window,
             writes: WriteMemory::of(&memory),
@@ -142,7 +154,8 @@ impl Cluster {
         let parts = Opaque::new(ClusterParts {
             digests: Digests::new(local.groups.len()),
             scanning: Arc::default(),
-            fence_turns: FenceTurns::default(),
+            listings: table::LISTINGS.limiter(),
+            fence_changes: table::FENCE_CHANGES.limiter(),
             relay: Relay::new(local.consensus.clone()),
             membership: MembershipChanger::new(Arc::clone(&local), start.entropy.clone()),
             local,

@@ -276,6 +276,11 @@ impl Group {
         self.replica.header().fences.of(namespace)
     }
 
+    /// Returns the fences that this node has applied. The copy shares their memory.
+    pub fn fences(&self) -> roomcast_state::Fences {
+        self.replica.header().fences.clone()
+    }
+
     /// The approximate memory of the updates that this node retains for gateways.
     pub fn gateway_update_bytes(&self) -> usize {
         self.replica.updates.bytes()

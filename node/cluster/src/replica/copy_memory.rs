@@ -1,4 +1,4 @@
-//! Keeps a gateway's copies of its sessions within the pool `connections`.
+//! Keeps a gateway's copies of its sessions and of the fences within the pool `connections`.
 //!
 //! The state's limit does not protect a gateway, because the members can have more memory.
 //! Each namespace's copies therefore count in the pool. Only the growth of large sessions is
@@ -27,6 +27,7 @@ pub(crate) struct NoMemory;
 pub(crate) struct CopyMemory {
     pool: Arc<Pool>,
     by_namespace: Mutex<HashMap<Arc<str>, Reservation>>,
+    fences: Mutex<Reservation>,
 }
 
 impl CopyMemory {
@@ -34,11 +35,13 @@ impl CopyMemory {
         Self {
             pool: Arc::clone(pool),
             by_namespace: Mutex::default(),
+            fences: Mutex::new(pool.charge("fences", 0)),
         }
     }
 
     /// Charges the copies after a page. `is_start` means that the page has discarded all of them.
     pub(super) fn follow(&self, state: &mut LocalState, is_start: bool) {
+        self.fences.lock().resize(state.fences().bytes() as usize);
         let mut held = self.by_namespace.lock();
         if is_start {
             held.clear();

@@ -51,6 +51,8 @@ pub(super) enum ExcessMetric {
     LimitsReached,
     /// `roomcast_overloads_total`: a resource of the node is scarce.
     Overloads,
+    /// `roomcast_waits_total`: little of this work runs at once, so waiting is no sign of trouble.
+    Waits,
     /// The limiter counts nothing. The text names the metric in which its caller counts.
     ByCaller(&'static str),
 }
@@ -60,6 +62,7 @@ impl Row {
         match self.metric {
             ExcessMetric::LimitsReached => metrics::limits_reached(self.name).increment(1),
             ExcessMetric::Overloads => metrics::overloads(self.name).increment(1),
+            ExcessMetric::Waits => metrics::waits(self.name).increment(1),
             ExcessMetric::ByCaller(_) => {}
         }
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use roomcast_types::limits::*;
 
 use super::fairness::Fairness::{Each, Fair, FairAfterUse, FairUpTo, Fraction};
-use super::limit::ExcessMetric::{ByCaller, LimitsReached, Overloads};
+use super::limit::ExcessMetric::{ByCaller, LimitsReached, Overloads, Waits};
 use super::limit::Size::{Derived, Fixed, MemoryParts, Setting};
 use super::limit::{Limit, Row};
 use super::{ApiToken, Customer, NamespaceKey, SocketKey, User, UserInNamespace};
@@ -189,6 +189,20 @@ limits! {
             fairness: FairUpTo(LIMITED_SCANS_MAX / LIMITED_TOKEN_PARTS),
             action: "`overloaded`", file: "src/api/http/token_limits.rs",
         }
+        LISTINGS: ApiToken {
+            name: "listings", metric: Waits,
+            counts: "Listings that hold a copy of all namespaces or fences. Tokens without a limit \
+                are one owner.",
+            capacity: Fixed(1), fairness: Fair,
+            action: "Waits up to ten seconds, then `overloaded`",
+            file: "cluster/src/cluster/mod.rs",
+        }
+        FENCE_CHANGES: str {
+            name: "fence_changes", metric: Waits,
+            counts: "Running changes of fences, which would conflict with each other",
+            capacity: Fixed(1), fairness: Fair,
+            action: "Waits", file: "src/socketio/fences.rs",
+        }
         TOKEN_STREAMS: ApiToken {
             name: "token_streams", metric: Overloads,
             counts: "Event streams",
@@ -270,7 +284,7 @@ limits! {
         }
         THIN_GATEWAY_CONNECTIONS: str {
             name: "connections", metric: Overloads,
-            counts: "Client connections, sockets and sessions on a gateway",
+            counts: "Client connections, sockets, sessions and fences on a gateway",
             capacity: MemoryParts(20), fairness: Fair,
             action: "The same. Above seven eighths, a session with more than about eight rooms \
                 gets `overloaded` for further ones. If the server overfills the pool with joins, \
@@ -335,6 +349,13 @@ limits! {
             capacity: MemoryParts(1), fairness: Fair,
             action: "A replay waits. A history request waits, and then gets `overloaded`.",
             file: "cluster/src/replica/history.rs",
+        }
+        DISK_READS: str {
+            name: "disk_reads", metric: Waits,
+            counts: "Threads that read events from the disk",
+            capacity: Derived(disk_read_threads, "one per 768 KiB of `reads`, and at least 4"),
+            fairness: Fair,
+            action: "Waits", file: "raft/src/group.rs",
         }
         STREAM_PAGES: str {
             name: "reads", metric: Overloads,

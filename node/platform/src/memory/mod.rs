@@ -117,6 +117,8 @@ pub struct Memory {
     pub webhook_responses: Arc<Pool>,
     /// Large pages of the API's event streams, until their consumers have read them.
     pub stream_pages: Arc<Pool>,
+    /// The threads that read events from the disk.
+    pub disk_reads: Arc<Limiter<str>>,
     /// The buffers of connections whose uploads wait for `requests`. The backstop sets its size.
     paused_uploads: Arc<Pool>,
     /// Each user's part of `requests` for uploads.
@@ -158,6 +160,7 @@ impl Memory {
             backend_events: requests.derive(&table::BACKEND_EVENTS),
             webhook_responses: requests.derive(&table::WEBHOOK_RESPONSES),
             stream_pages: reads.derive(&table::STREAM_PAGES),
+            disk_reads: reads.derive(&table::DISK_READS),
             // Parts outside a node have no backstop, and no limit.
             paused_uploads: table::PAUSED_UPLOADS.limiter_from(usize::MAX),
             uploads: table::UPLOADS_PER_USER.limiter(),

@@ -277,6 +277,8 @@ metrics_table! {
         "Size of each part of the memory limit, in bytes";
     Counter overloads(resource) "roomcast_overloads_total"
         "Requests that waited or were rejected because a resource was scarce, by resource";
+    Counter waits(work) "roomcast_waits_total"
+        "Times that costly work waited for other work of its kind, which is normal in bursts";
     Gauge worker_threads() "roomcast_worker_threads"
         "Worker threads of this process: one per core of its CPU quota, rounded up, and at most \
          one per 32 MiB of its memory limit";

@@ -124,6 +124,7 @@ async fn namespaces(
         sort: query.one("sort")?,
         after: query.one("after")?,
         limit: messages::limit(query.limit()?, limits::SOCKETS_PAGE_MAX)?,
+        token: caller.limited_name().map(str::to_owned),
     };
     query.end()?;
     Ok(Json(diagnostics.namespaces(&wanted).await?))

@@ -85,7 +85,7 @@ impl Operations {
         request: api::FencesRequest,
     ) -> Result<api::FencesResponse, Refusal> {
         let limit = messages::limit(request.limit, limits::FENCES_PAGE_MAX)?;
-        let report = self.cluster()?.fences().await?;
+        let report = self.cluster()?.fences(self.caller.limited_name()).await?;
         let all = report.rules.into_iter().map(|rule| Fence {
             namespaces: rule.pattern,
             closed: rule.closed,

@@ -9,6 +9,9 @@ pub const WORK_UNITS_MIN: usize = 2 * super::BATCHES_IN_FLIGHT_MAX * super::BATC
 pub const WORK_TIME: Duration = Duration::from_millis(200);
 /// How long a batch of publishes or a request for history waits before it fails with `overloaded`.
 pub const REQUEST_WAIT_MAX: Duration = Duration::from_secs(3);
+/// How long a listing of namespaces or fences waits for others. A gateway's largest one takes about
+/// a second.
+pub const LISTING_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a handshake waits before it gets 429.
 pub const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The task and the buffers of an HTTP connection whose request heads have a permitted size.

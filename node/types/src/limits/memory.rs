@@ -8,6 +8,13 @@ pub const MEMORY_LIMIT_MIN: u64 = 128 * 1024 * 1024;
 /// events or sessions end. The time is short enough for a retry within a usual request timeout.
 pub const MEMORY_FULL_RETRY_AFTER_S: u32 = 5;
 
+/// The threads that may read events from the disk, given the size of the pool `reads`. The
+/// allocator keeps up to 1 MiB for each, so together they take at most 1/24 of the memory.
+#[must_use]
+pub fn disk_read_threads(reads_bytes: usize) -> usize {
+    (reads_bytes / (768 * 1024)).max(4)
+}
+
 /// Whether one owner may hold `held` bytes of a resource of which `free` bytes then remain.
 ///
 /// A lone owner gets four fifths. The share shrinks as the resource fills, so the heaviest owner is

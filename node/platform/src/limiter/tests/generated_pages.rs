@@ -36,6 +36,7 @@ fn line(row: &Row, owner: &str) -> String {
     let metric = match row.metric {
         ExcessMetric::LimitsReached => format!("`limit=\"{}\"`", row.name),
         ExcessMetric::Overloads => format!("`resource=\"{}\"`", row.name),
+        ExcessMetric::Waits => format!("`work=\"{}\"`", row.name),
         ExcessMetric::ByCaller(metric) => metric.to_owned(),
     };
     let (counts, share, action, file) = (row.counts, share(row), row.action, row.file);
