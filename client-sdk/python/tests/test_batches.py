@@ -40,7 +40,7 @@ class Requests:
 def requests(monkeypatch: pytest.MonkeyPatch) -> Requests:
     recorded, real = Requests(), Pool.post
 
-    def post(pool: Pool, node: str, body: bytes, path: str, headers: dict[str, str], timeout: float) -> Any:
+    def post(pool: Pool, node: str, body: bytes, path: str, headers: dict[str, str], timeout: Any) -> Any:
         request = json.loads(body)
         assert "publishes" not in request or len(body) < BATCH_BYTES_MAX + 200
         recorded.sent.append((request.get("publishes", [request]), headers))

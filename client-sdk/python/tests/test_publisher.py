@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trustme
@@ -147,6 +148,23 @@ async def test_a_retry_just_before_the_timeout_keeps_a_rejection_certain(monkeyp
         with pytest.raises(PublishError) as raised:
             await publisher.publish("a", "n")
     assert raised.value.code == "overloaded"
+
+
+def test_the_steps_of_an_attempt_share_the_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, opened = Mock(), Mock()
+    clock.monotonic.return_value = 0
+
+    def take_4_seconds(*_: object) -> Mock:
+        clock.monotonic.return_value += 4
+        return opened
+
+    for module in ("publisher", "_pool", "_outage"):
+        monkeypatch.setattr(f"roomcast.{module}.time", clock)
+    monkeypatch.setattr("roomcast._http.connect", take_4_seconds)
+    monkeypatch.setattr("roomcast._http.post", take_4_seconds)
+    monkeypatch.setattr("roomcast._http.result", lambda *_: {"offset": "e.1.0"})
+    Publisher("127.0.0.1:1", timeout=10, attempt_timeout=5).publish("room", "n")
+    assert [call.args[0] for call in opened.sock.settimeout.call_args_list] == [5, 2]
 
 
 @pytest.mark.parametrize("kind", [Publisher, AsyncPublisher])

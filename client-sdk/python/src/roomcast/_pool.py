@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from . import _http
 from ._endpoints import Endpoints
@@ -33,6 +33,17 @@ class Busy(RoomcastError):
     def __init__(self) -> None:
         text = "the event was not sent, because earlier publishes still wait for a node"
         super().__init__("unavailable", text)
+
+
+class Timeout(NamedTuple):
+    """Connecting, sending and receiving may each take `step_s`, but must end by `ends_at`."""
+
+    ends_at: float
+    step_s: float
+
+    def left(self) -> float:
+        # A timeout of 0 would make the socket non-blocking.
+        return max(min(self.step_s, self.ends_at - time.monotonic()), 0.001)
 
 
 def _green_semaphore() -> Any:
@@ -117,14 +128,15 @@ class Pool:
         self.submit(partial(_complete, job, attempt))
         return await outcome(job, wait_s)
 
-    def post(self, node: str, body: bytes, path: str, headers: dict[str, str], timeout: float) -> Any:
+    def post(self, node: str, body: bytes, path: str, headers: dict[str, str], timeout: Timeout) -> Any:
         """Returns the JSON of a successful request, or raises `RoomcastError`."""
-        opened = self._take(node) or _http.connect(node, self._endpoints.tls, timeout)
+        opened = self._take(node) or _http.connect(node, self._endpoints.tls, timeout.left())
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(opened.close)
             try:
-                opened.sock.settimeout(timeout)
+                opened.sock.settimeout(timeout.left())
                 _http.post(opened, path, body, headers)
+                opened.sock.settimeout(timeout.left())
                 result = _http.result(opened, self._endpoints, node)
             except (OSError, http.client.HTTPException) as error:
                 # The idle connections may lead to the same hung node.

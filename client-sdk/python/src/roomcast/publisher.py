@@ -16,7 +16,7 @@ from . import _checks, _http, _outage, _payload, _retry
 from ._batches import PUBLISH_BYTES_MAX, Batches, Outcome
 from ._checks import Name, Names
 from ._endpoints import ApiToken, Endpoints, Tls
-from ._pool import Busy, Pool, owner
+from ._pool import Busy, Pool, Timeout, owner
 from ._results import Published, PublishError, RoomcastError
 from ._targets import Everyone, target
 
@@ -64,10 +64,11 @@ class _Attempts:
         left = max(self._failures.deadline - time.monotonic(), self._attempt_min)
         return left - min(self._attempt_timeout, left / 2)
 
-    def begin(self, node: str) -> float:
+    def begin(self, node: str) -> Timeout:
         """Returns the timeout of an attempt that starts now."""
         self.node, self._attempt_at = node, time.monotonic()
-        return min(self._attempt_timeout, max(self._failures.deadline - self._attempt_at, self._attempt_min))
+        ends_at = max(self._failures.deadline, self._attempt_at + self._attempt_min)
+        return Timeout(ends_at, self._attempt_timeout)
 
     def send(self, pool: Pool, node: str, headers: dict[str, str]) -> Published:
         """A retry states its age, so that a node that may have forgotten the key publishes no duplicate."""
