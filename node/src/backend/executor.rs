@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message as _;
+use roomcast_cluster::DecidedBy;
 use roomcast_proto::api::operation::{Ask, Emit, What};
 use roomcast_proto::api::{
     self, PublishResponse, Result as Outcome, Target, from_backend, result, to_backend,
@@ -268,7 +269,8 @@ impl Executor {
         let outcome = acks.map(move |acks| {
             convert::answered(match acks {
                 Ok(acks) if lists_away => Ok(acks.with_away_missing()),
-                acks => acks.map_err(|error| io.refusal(error)),
+                Err((_, DecidedBy::Fence(fence))) => Err(Refusal::fenced(fence)),
+                acks => acks.map_err(|(error, _)| io.refusal(error)),
             })
         });
         Ok(Started::AwaitingAcks(outcome.boxed()))

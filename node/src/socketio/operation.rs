@@ -194,12 +194,13 @@ impl Operation {
         self.decide().map(|(result, _)| result)
     }
 
-    /// Like `start`, but a full state, a missing predecessor and an expired key are the outer
-    /// error. [`OperationError`] does not distinguish them from other failures.
-    pub(crate) fn start_checking_memory(
+    /// Like `start`, but a fence, a full state, a missing predecessor and an expired key are the
+    /// outer error. [`OperationError`] does not distinguish them from other failures.
+    pub(crate) fn start_with_causes(
         self,
     ) -> impl Future<Output = Result<OperationResult, Refusal>> + use<> {
         self.decide().map(|(result, by)| match by {
+            DecidedBy::Fence(fence) => Err(Refusal::fenced(fence)),
             DecidedBy::Memory => Err(Refusal::memory_full()),
             DecidedBy::Order => Err(Refusal::out_of_order()),
             DecidedBy::Age => Err(Refusal::key_expired()),
@@ -207,7 +208,7 @@ impl Operation {
         })
     }
 
-    fn decide(self) -> impl Future<Output = (OperationResult, DecidedBy)> + use<> {
+    pub(super) fn decide(self) -> impl Future<Output = (OperationResult, DecidedBy)> + use<> {
         let (sender, receiver) = oneshot::channel();
         self.issue(move |result, by| {
             if sender.send((result, by)).is_err() {

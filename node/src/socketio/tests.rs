@@ -129,6 +129,19 @@ async fn history_is_unavailable_while_its_namespace_moves_but_not_while_it_is_cl
 }
 
 #[tokio::test]
+async fn a_rejection_names_its_fence_although_the_namespace_has_been_opened_since() {
+    let node = Script::new().node().await;
+    let io = Io::new(Arc::clone(&node.cluster), "/a".into());
+    let names = ["/a".to_owned()];
+    io.close_namespaces(&names).await.unwrap();
+    let rejected = io.to("r").emit("e", ()).start_with_causes();
+    io.open_namespaces(&names, false).await.unwrap();
+    let closed = Refusal::fenced(roomcast_state::Fence::Closed);
+    assert_eq!(rejected.await, Err(closed));
+    node.end().await;
+}
+
+#[tokio::test]
 async fn concurrent_changes_of_fences_take_turns_instead_of_conflicting() {
     let node = Node::start_with_groups(Namespaces::closed(), 4).await;
     let io = Io::new(Arc::clone(&node.cluster), "/".into());

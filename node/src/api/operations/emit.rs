@@ -1,5 +1,6 @@
 //! Emits that can be acknowledged: by sockets, or by the application on other nodes.
 
+use roomcast_cluster::DecidedBy;
 use roomcast_proto::api::{
     EmitWithAckRequest, EmitWithAckResponse, ServerSideEmitRequest, ServerSideEmitResponse,
 };
@@ -27,7 +28,8 @@ impl Operations {
         let acks = broadcast.collect_acks(event.json, event.attachments);
         match acks.await {
             Ok(answers) => Ok(messages::answers(answers.with_away_missing())),
-            Err(error) => Err(to_refusal(&io, error, INVALID)),
+            Err((_, DecidedBy::Fence(fence))) => Err(Refusal::fenced(fence)),
+            Err((error, _)) => Err(to_refusal(&io, error, INVALID)),
         }
     }
 

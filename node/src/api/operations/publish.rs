@@ -167,7 +167,7 @@ impl Operations {
         match emitted.map_err(|error| to_refusal(&io, error, INVALID))? {
             Some(logged) => {
                 let logged = logged.after_keys(Vec::from_iter(after_key));
-                let result = logged.aged(request.age_ms).start_checking_memory();
+                let result = logged.aged(request.age_ms).start_with_causes();
                 Ok(async move { to_response(&io, result.await?) }.boxed())
             }
             None => Ok(future::ok(PublishResponse::default()).boxed()),

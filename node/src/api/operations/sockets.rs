@@ -68,7 +68,7 @@ impl Operations {
         let socket = messages::socket_id("socket", &request.socket)?;
         let data = messages::data(request.data)?;
         let operation = io.set_data_raw(socket, Bytes::from(data));
-        match operation.start_checking_memory().await? {
+        match operation.start_with_causes().await? {
             Ok(done) => Ok(OperationResponse {
                 offset: done.offset.to_string(),
                 complete: None,
@@ -107,7 +107,7 @@ async fn done(
     operation: Operation,
     invalid: &'static str,
 ) -> Result<OperationResponse, Refusal> {
-    match operation.start_checking_memory().await? {
+    match operation.start_with_causes().await? {
         Ok(done) => Ok(OperationResponse {
             complete: done.joined.map(|joined| joined.complete),
             offset: done.offset.to_string(),

@@ -51,7 +51,7 @@ pub(super) async fn run(socket: &Socket, operations: Vec<SocketOperation>) -> Re
             SocketOperation::Nothing => continue,
         };
         match operation {
-            Ok(operation) => issued.extend(operation.map(Operation::start_checking_memory)),
+            Ok(operation) => issued.extend(operation.map(Operation::start_with_causes)),
             Err(refusal) => validity = Err(refusal),
         }
     }

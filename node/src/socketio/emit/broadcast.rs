@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use roomcast_cluster::CollectedAcks;
+use roomcast_cluster::{CollectedAcks, DecidedBy};
 use roomcast_cluster::{PACKET_REQUEST, UnloggedClass, socket_ref};
 use roomcast_proto::command::op::Kind;
 use roomcast_proto::command::{DisconnectSockets, Publish, Selector, SocketsJoin, SocketsLeave};
@@ -224,8 +224,8 @@ impl Broadcast {
         event: impl Into<Bytes>,
         attachments: Vec<Bytes>,
     ) -> Result<Answers, OperationError> {
-        let collected = self.collect_acks(event.into(), attachments).await?;
-        let collected = collected.with_away_missing();
+        let collected = self.collect_acks(event.into(), attachments).await;
+        let collected = collected.map_err(|(error, _)| error)?.with_away_missing();
         Ok(Answers::new(collected.answers, collected.missing))
     }
 
@@ -235,20 +235,22 @@ impl Broadcast {
         self,
         event: Bytes,
         attachments: Vec<Bytes>,
-    ) -> Result<CollectedAcks, OperationError> {
+    ) -> Result<CollectedAcks, (OperationError, DecidedBy)> {
         let cluster = Arc::clone(&self.origin.cluster);
         let timeout = self.timeout;
         let mut request = cluster.requests().open_in(&self.origin.namespace);
         let operation = self.publish(event, attachments, Some(request.number));
         let answered = async {
-            operation.await?;
+            let (result, by) = operation.decide().await;
+            result.map_err(|error| (error, by))?;
             request.answered().await;
             Ok(())
         };
         if let Ok(Err(error)) = tokio::time::timeout(timeout, answered).await {
             return Err(error);
         }
-        request.collect().ok_or(OperationError::UnknownOutcome)
+        let collected = request.collect();
+        collected.ok_or((OperationError::UnknownOutcome, DecidedBy::Node))
     }
 
     /// Sends an encoded packet of a backend's channel through the log.
