@@ -18,8 +18,10 @@ pub const SOCKET_RESERVE_DIVISOR: usize = 64;
 /// The task and the buffers of a connection to the API port.
 pub const API_CONNECTION_BYTES: usize = 40 * 1024;
 /// The most that one read of a connection returns. hyper doubles a connection's buffer whenever a
-/// read fills it, so this keeps the buffer at 32 KiB.
-pub const ONE_READ_BYTES_MAX: u64 = 32 * 1024 - 1;
+/// read fills it, so this keeps the buffer at 16 KiB. An upload that waits for memory holds a copy
+/// of one read, and both must fit [`API_CONNECTION_BYTES`].
+pub const ONE_READ_BYTES_MAX: u64 = 16 * 1024 - 1;
+const _: () = assert!(2 * ONE_READ_BYTES_MAX < API_CONNECTION_BYTES as u64);
 /// The fixed cost of a running API request.
 pub const API_CALL_BYTES: usize = 8 * 1024;
 /// The cost of a queued frame or event, in addition to its bytes.
