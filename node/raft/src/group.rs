@@ -22,6 +22,7 @@ use roomcast_types::ids::{GroupId, NodeId};
 use roomcast_wal::{Space, Wal};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{
     Config, GroupStatus, ProposeError, ReadError, SnapshotError, StartError, StateMachine,
@@ -273,13 +274,19 @@ impl RaftGroup {
             return Ok(read(&self.log, &indexes));
         }
         let (log, owner) = (self.log.clone(), format!("group {}", self.id));
-        let thread = self.disk_reads.reserve(&owner, 1).await;
-        let read = move || {
-            // The read goes on if its caller is cancelled, so the read holds the permit.
-            let _thread = thread;
-            Ok(read(&log, &indexes))
-        };
-        blocking(read).await
+        let threads = Arc::clone(&self.disk_reads);
+        // A task waits for the permit, because a stream that is not polled would keep it.
+        let reading = edge::spawn(async move {
+            let thread = threads.reserve(&owner, 1).await;
+            let read = move || {
+                // The read goes on if its caller is cancelled, so the read holds the permit.
+                let _thread = thread;
+                Ok(read(&log, &indexes))
+            };
+            blocking(read).await
+        });
+        let reading = AbortOnDropHandle::new(reading);
+        reading.await.map_err(io::Error::other)?
     }
 
     /// Returns the indexes whose entries are not in this node's log.

@@ -60,6 +60,29 @@ async fn all_nodes_apply_a_leaders_proposals_in_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_read_of_the_disk_waits_for_a_thread_and_frees_it_without_being_polled() {
+    let mut cluster = Cluster::running(1).await;
+    let consensus = cluster.node(0).consensus.clone();
+    consensus.set_log_cache_bytes(0);
+    // An append evicts only the entries that are already written.
+    for count in 1..=2 {
+        cluster.propose(0, "event").await;
+        cluster.applied(0, count).await;
+    }
+    let first = cluster.node(0).states[0].commands.lock()[0].clone();
+    let threads = &consensus.peers().memory.disk_reads;
+    let others = threads.charge("other reads", threads.capacity());
+    let indexes = [first.0];
+    let mut read = Box::pin(consensus.read(0, &indexes));
+    let early = tokio::time::timeout(Duration::from_millis(100), &mut read).await;
+    assert!(early.is_err());
+    drop(others);
+    until("the thread is free", || threads.used() == 0).await;
+    assert_eq!(read.await.unwrap(), [first]);
+    cluster.kill_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_entry_of_the_largest_size_is_replicated() {
     let mut cluster = Cluster::running(3).await;
     let leader = cluster.lasting_leader(0).await;
