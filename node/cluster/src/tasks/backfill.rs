@@ -32,6 +32,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before retrying entries that no other node provided. It also separates the two rounds
 /// that establish a loss, so that a copy in transit can arrive.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// A disk that is this far behind still lets its node renew the leases in time.
+const BACKLOG_MAX: Duration = Duration::from_secs(1);
 /// The lost events that are submitted at once. Clients' operations share the same memory.
 const LOSSES_IN_FLIGHT: usize = 128;
 
@@ -73,11 +75,27 @@ pub(crate) async fn run(local: Arc<LocalGroups>, replicas: Vec<WholeReplica>) {
         }
         // A node applies entries before they are on its disk. While a learner catches up, its disk
         // can be so far behind that the node would stop serving right after its promotion.
-        let is_stored = is_complete
-            || (has_everything(&local) && local.consensus.store_received_entries().await);
+        let is_stored = is_complete || (has_everything(&local) && disk_has_caught_up(&local).await);
         is_complete = is_stored && has_everything(&local);
         local.consensus.set_complete(is_complete);
         local.consensus.cadence().sleep(pause).await;
+    }
+}
+
+/// Waits until the disk has the received entries. A new backlog grows during a long wait, so the
+/// wait is repeated while it becomes shorter. Returns `false` if the log is closed.
+async fn disk_has_caught_up(local: &LocalGroups) -> bool {
+    let mut previous = Duration::MAX;
+    loop {
+        let started = tokio::time::Instant::now();
+        if !local.consensus.store_received_entries().await {
+            return false;
+        }
+        let took = started.elapsed();
+        if took <= BACKLOG_MAX || took >= previous {
+            return true;
+        }
+        previous = took;
     }
 }
 
