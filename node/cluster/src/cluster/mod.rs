@@ -38,7 +38,7 @@ use crate::peers::gateways::GatewayDirectory;
 use crate::peers::members::MembershipChanger;
 use crate::peers::relay::Relay;
 use crate::peers::server_events::{ServerAnswers, ServerEvent, ServerEvents};
-use crate::replica::remote::ReadFailure;
+use crate::replica::remote::{ReadFailure, Wait};
 use crate::settings::{SETTINGS, Setting, SettingInForce};
 use crate::socket::unlogged::UnloggedClass;
 use crate::tasks::acknowledge;
@@ -138,8 +138,8 @@ impl Cluster {
     /// If other listings take too long.
     pub async fn listing_turn(&self, token: Option<&str>) -> Result<Permit<ApiToken>, ReadFailure> {
         let owner = ApiToken::new(token.unwrap_or_default());
-        let turn = tokio::time::timeout(limits::LISTING_WAIT_MAX, self.listings.reserve(&owner, 1));
-        turn.await.or(Err(ReadFailure::Overloaded))
+        let turn = self.listings.reserve(&owner, 1);
+        Wait::Limited.for_turn(limits::LISTING_WAIT_MAX, turn).await
     }
 
     /// The largest event size that any group accepts.

@@ -50,7 +50,7 @@ pub enum Wait {
 }
 
 impl Wait {
-    pub(super) async fn for_turn<T>(
+    pub(crate) async fn for_turn<T>(
         self,
         limit: Duration,
         turn: impl Future<Output = T>,

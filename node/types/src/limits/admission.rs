@@ -9,8 +9,8 @@ pub const WORK_UNITS_MIN: usize = 2 * super::BATCHES_IN_FLIGHT_MAX * super::BATC
 pub const WORK_TIME: Duration = Duration::from_millis(200);
 /// How long a batch of publishes or a request for history waits before it fails with `overloaded`.
 pub const REQUEST_WAIT_MAX: Duration = Duration::from_secs(3);
-/// How long a listing of namespaces or fences waits for others. A gateway's largest one takes about
-/// a second.
+/// How long a listing of namespaces or fences waits for others. It outlasts a listing that itself
+/// waits for its turn on a gateway.
 pub const LISTING_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a handshake waits before it gets 429.
 pub const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);
